@@ -18,6 +18,8 @@ const PASS: Duration = Duration::from_millis(1500);
 #[derive(Clone, Copy)]
 pub(crate) struct Load {
     pub(crate) callers: u64,
+    /// How many commands one write has. Rates and times count commands.
+    pub(crate) batch: u64,
     /// Writes a second of all callers together. `None` for as many as they get through.
     pub(crate) offered: Option<u32>,
 }
@@ -52,7 +54,8 @@ impl Load {
                     }
                     write(node.clone(), (caller * 31 + sent) % 1000).await?;
                     sent += 1;
-                    count += u64::from((begin..begin + PASS).contains(&Instant::now()));
+                    count +=
+                        self.batch * u64::from((begin..begin + PASS).contains(&Instant::now()));
                 }
                 Ok(count)
             });

@@ -5,10 +5,11 @@
 //! | `PART` | measures |
 //! |---|---|
 //! | `writes [CALLERS]` | the rate of writes, beside that of raw bytes without ids |
+//! | `batches` | the rate of `call_all`, beside that of single calls, at the leader and at a follower |
 //! | `subscriptions` | the rate of writes with 2,000 subscriptions, beside that with none |
 //! | `state [KEYS [btree \| imbl]]` | the longest write, the processor time and the memory of a comparison and a snapshot |
 //!
-//! Without an argument all run, with a million keys, for less than four minutes.
+//! Without an argument all run, with a million keys, for less than five minutes.
 
 mod load;
 mod state;
@@ -20,7 +21,8 @@ use std::error::Error;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-const USAGE: &str = "usage: typed [writes [CALLERS] | subscriptions | state [KEYS [btree | imbl]]]";
+const USAGE: &str =
+    "usage: typed [writes [CALLERS] | batches | subscriptions | state [KEYS [btree | imbl]]]";
 
 const CALLERS: [u64; 3] = [1, 64, 256];
 const KEYS: u64 = 1_000_000;
@@ -32,11 +34,13 @@ async fn main() -> Outcome {
     match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         [] => {
             writes::compare(&CALLERS).await?;
+            writes::compare_batches().await?;
             subscriptions::compare().await?;
             state::measure(KEYS, &COLLECTIONS)
         }
         ["writes"] => writes::compare(&CALLERS).await,
         ["writes", callers] => writes::compare(&[callers.parse()?]).await,
+        ["batches"] => writes::compare_batches().await,
         ["subscriptions"] => subscriptions::compare().await,
         ["state"] => state::measure(KEYS, &COLLECTIONS),
         ["state", keys] => state::measure(keys.parse()?, &COLLECTIONS),

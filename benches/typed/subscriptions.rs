@@ -47,7 +47,7 @@ impl Emits for Registry {
 
 pub(crate) async fn compare() -> Outcome {
     for (name, offered) in [("5,000 writes a second offered", Some(5000)), ("no limit", None)] {
-        let load = Load { callers: 64, offered };
+        let load = Load { callers: 64, batch: 1, offered };
         let none = ("no subscription", async || pass(load, 0).await);
         let many = ("2,000 subscriptions", async || pass(load, SUBSCRIPTIONS).await);
         println!("64 callers, {name}: {}", compare_rates(none, many).await?);

@@ -1,4 +1,4 @@
-//! A typed scoreboard beside the same on raw bytes, at the leader of three new nodes.
+//! A typed scoreboard beside the same on raw bytes, on three new nodes.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -57,12 +57,42 @@ impl StateMachine for Raw {
     }
 }
 
+const BATCH_CALLERS: u64 = 16;
+const BATCH_COMMANDS: u64 = 256;
+
+/// The node that gets the writes.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    Leader,
+    Follower,
+}
+
 pub(crate) async fn compare(callers: &[u64]) -> Outcome {
     for &callers in callers {
-        let load = Load { callers, offered: None };
-        let raw = ("raw", async || pass(load, propose).await);
-        let typed = ("typed", async || pass(load, call).await);
+        let load = Load { callers, batch: 1, offered: None };
+        let raw = ("raw", async || pass(load, Place::Leader, propose).await);
+        let typed = ("typed", async || pass(load, Place::Leader, call).await);
         println!("{callers} callers: {}", compare_rates(raw, typed).await?);
+    }
+    Ok(())
+}
+
+/// The same number of typed commands at a time, in single calls and in batches.
+pub(crate) async fn compare_batches() -> Outcome {
+    let singles = Load { callers: BATCH_CALLERS * BATCH_COMMANDS, batch: 1, offered: None };
+    let batches = Load { callers: BATCH_CALLERS, batch: BATCH_COMMANDS, offered: None };
+    for place in [Place::Leader, Place::Follower] {
+        let single = ("single calls", async || pass(singles, place, call).await);
+        let batched = ("batches", async || pass(batches, place, call_all).await);
+        println!("{place:?}: {}", compare_rates(single, batched).await?);
+    }
+    Ok(())
+}
+
+async fn call_all(node: RaftHandle<Typed<Board>>, first: u64) -> Outcome {
+    let add = |number| Command::Add { player: player(number % 1000), points: 1 };
+    for result in node.call_all((first..first + BATCH_COMMANDS).map(add)).await {
+        result?;
     }
     Ok(())
 }
@@ -81,6 +111,7 @@ fn player(number: u64) -> String {
 
 async fn pass<S: StateMachine + Default, F>(
     load: Load,
+    place: Place,
     write: fn(RaftHandle<S>, u64) -> F,
 ) -> Outcome<Rate>
 where
@@ -89,7 +120,12 @@ where
     let dir = tempfile::tempdir()?;
     let cluster = LocalCluster::start(dir.path(), 3, |_| S::default()).await?;
     let leader = cluster.leader(ELECTION_TIMEOUT).await.ok_or("no node leads")?;
-    let rate = load.run(&leader, write).await?;
+    let follows = |node: &RaftHandle<S>| node.status().raft.id != leader.status().raft.id;
+    let node = match place {
+        Place::Leader => leader,
+        Place::Follower => cluster.nodes().into_iter().find(follows).ok_or("no node follows")?,
+    };
+    let rate = load.run(&node, write).await?;
     cluster.shutdown().await?;
     Ok(rate)
 }

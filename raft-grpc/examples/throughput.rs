@@ -1,6 +1,8 @@
 //! Three nodes in one process, each with its own log in the temporary directory, and as many
 //! clients as you like: `throughput [clients] [seconds] [DIR]`. With DIR the nodes speak TLS, with the files that
 //! `leaderboard certs --cluster throughput --nodes 1,2,3 --out DIR` makes.
+//!
+//! For batches, 16 clients send 256 commands each. The rate counts commands, and a latency is that of a batch.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -13,6 +15,9 @@ use raft_grpc::{
     StateMachine, TlsFiles,
 };
 use tokio::task::JoinSet;
+
+const BATCH_CLIENTS: usize = 16;
+const BATCH_COMMANDS: usize = 256;
 
 #[derive(Default)]
 struct Counter(u64);
@@ -69,22 +74,23 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let time = Duration::from_secs(seconds);
     println!("{clients} clients, one request at a time each, {seconds} s each line");
-    print_latencies(
-        "writes at the leader",
-        measure_latencies(&nodes[..1], clients, time, write_once).await,
-    );
-    print_latencies(
-        "writes at the followers",
-        measure_latencies(&nodes[1..], clients, time, write_once).await,
-    );
-    print_latencies(
-        "linearizable reads at the leader",
-        measure_latencies(&nodes[..1], clients, time, read_once).await,
-    );
-    print_latencies(
-        "linearizable reads at the followers",
-        measure_latencies(&nodes[1..], clients, time, read_once).await,
-    );
+    let places = [("the leader", &nodes[..1]), ("the followers", &nodes[1..])];
+    for (place, nodes) in places {
+        let measured = measure_latencies(nodes, clients, time, write_once).await;
+        print_latencies(&format!("writes at {place}"), 1, measured);
+    }
+    for (place, nodes) in places {
+        let measured = measure_latencies(nodes, clients, time, read_once).await;
+        print_latencies(&format!("linearizable reads at {place}"), 1, measured);
+    }
+
+    println!("{BATCH_CLIENTS} clients, one batch of {BATCH_COMMANDS} commands at a time each");
+    for (place, nodes) in places {
+        let short = measure_latencies(nodes, BATCH_CLIENTS, time, write_batch::<64>).await;
+        print_latencies(&format!("commands of 64 B at {place}"), BATCH_COMMANDS, short);
+        let long = measure_latencies(nodes, BATCH_CLIENTS, time, write_batch::<4096>).await;
+        print_latencies(&format!("commands of 4 kB at {place}"), BATCH_COMMANDS, long);
+    }
     for node in nodes {
         node.shutdown().await;
     }
@@ -94,6 +100,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 async fn write_once(node: RaftHandle<Counter>) {
     let command = Bytes::from_static(&[7; 64]);
     node.propose(command).await.expect("nothing is broken");
+}
+
+/// Sends again what an overloaded node has refused, so that the rate counts only applied commands.
+async fn write_batch<const BYTES: usize>(node: RaftHandle<Counter>) {
+    let mut left = BATCH_COMMANDS;
+    while left > 0 {
+        for outcome in node.propose_all(vec![Bytes::from_static(&[7; BYTES]); left]).await {
+            match outcome {
+                Ok(_) => left -= 1,
+                Err(error) => assert!(error.is_transient(), "{error}"),
+            }
+        }
+    }
 }
 
 async fn read_once(node: RaftHandle<Counter>) {
@@ -126,10 +145,14 @@ async fn measure_latencies<F: Future<Output = ()> + Send + 'static>(
     (latencies, start.elapsed())
 }
 
-fn print_latencies(what: &str, (mut latencies, time): (Vec<Duration>, Duration)) {
+fn print_latencies(
+    what: &str,
+    per_request: usize,
+    (mut latencies, time): (Vec<Duration>, Duration),
+) {
     latencies.sort_unstable();
     let at = |share: f64| latencies[((latencies.len() - 1) as f64 * share) as usize];
-    let rate = latencies.len() as f64 / time.as_secs_f64();
+    let rate = (latencies.len() * per_request) as f64 / time.as_secs_f64();
     let (half, most, nearly_all) = (at(0.5), at(0.99), at(0.999));
     println!(
         "{what:36} {rate:>9.0}/s   p50 {half:>9.1?}   p99 {most:>9.1?}   p99.9 {nearly_all:>9.1?}"

@@ -13,12 +13,13 @@ use tokio::sync::Notify;
 use worker_result::WorkerResult;
 
 use crate::common::queue::{ByteSize, QueueError};
-use crate::error::Fatal;
+use crate::error::{Fatal, NotApplied};
 use crate::inbox::admin::{ADMIN_REQUESTS_MAX, AdminRequest};
 use crate::inbox::pending::{Proposal, ReadWaiter};
 use crate::unfit::Unfit;
 
 pub(crate) mod admin;
+pub(crate) mod answers;
 pub(crate) mod committed;
 pub(crate) mod deferred;
 pub(crate) mod packing;
@@ -306,20 +307,27 @@ impl Inbox {
         self.push(order, ADMIN_REQUESTS_MAX, |it| it.refuses_requests, |it| &mut it.admin_requests)
     }
 
-    /// A proposal of any size fits into an empty queue, because otherwise it could never be made.
-    pub(crate) fn try_push_proposal(&self, proposal: Proposal) -> Result<(), QueueError<Proposal>> {
+    /// Queues the proposals up to the first that does not fit, and refuses the rest. A proposal of any
+    /// size fits into an empty queue, because otherwise it could never be made.
+    pub(crate) fn push_proposals(&self, proposals: impl IntoIterator<Item = Proposal>) {
+        let mut proposals = proposals.into_iter().peekable();
         let mut state = lock(&self.state);
-        let (count, bytes) =
-            (state.queued.proposals.len(), state.proposal_bytes + proposal.size_bytes());
         if state.refuses_requests {
-            return Err(QueueError::Closed(proposal));
-        } else if count >= self.proposals_max || count > 0 && bytes > PROPOSALS_BYTES_MAX {
-            return Err(QueueError::Full(proposal));
+            drop(state);
+            return proposals.for_each(|refused| refused.waiter.reject_for_shutdown());
         }
-        state.queued.proposals.push_back(proposal);
-        state.proposal_bytes = bytes;
+
+        let InboxState { queued, proposal_bytes, .. } = &mut *state;
+        while let Some(proposal) = proposals.next_if(|next| {
+            let count = queued.proposals.len();
+            let bytes = *proposal_bytes + next.size_bytes();
+            count == 0 || count < self.proposals_max && bytes <= PROPOSALS_BYTES_MAX
+        }) {
+            *proposal_bytes += proposal.size_bytes();
+            queued.proposals.push_back(proposal);
+        }
         schedule(state);
-        Ok(())
+        proposals.for_each(|refused| refused.waiter.answer(Err(NotApplied::Busy.into())));
     }
 
     /// Asks for a turn, in which the driver looks at its timers, its applied index and its tokens.

@@ -1,40 +1,33 @@
-//! Proposals and reads on the caller's side: finds the leader within the timeout, and never resends
-//! a command that may have been applied.
+//! Requests on the caller's side: the search for the leader within the timeout, and reads.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::{Consistency, GroupId, LogIndex, NodeId};
-use raft_env::sim;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tracing::Instrument as _;
 
 use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
-use crate::common::queue::{ByteSize as _, QueueError};
+use crate::common::queue::QueueError;
 use crate::common::state_link::StateLink;
-use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
-use crate::inbox::pending::{
-    Applied, CommandLimits, Proposal, ProposalFailure, ProposalResult, ReadFailure,
-};
+use crate::error::{NotApplied, ProposeError, ReadError};
+use crate::inbox::pending::{CommandLimits, ReadFailure};
 use crate::inbox::{Inbox, Notice, Read};
 use crate::links::forward::Forwarders;
 use crate::links::peer::Links;
 use crate::status::{Leadership, NodeStatus};
-use crate::telemetry::facts::{self, Fact};
 use crate::telemetry::meters::RequestMeters;
-use crate::telemetry::trail;
 
 mod admin_routing;
 mod deposed;
+mod proposals;
 mod shedding;
 
 pub(crate) use admin_routing::send_to_leader;
-use shedding::ApplyProgress;
+pub(crate) use proposals::Submission;
 pub(crate) use shedding::LoadShedder;
 
 /// The bounds of the exponential backoff between attempts to find a leader during an election.
@@ -115,10 +108,15 @@ impl Requests {
         // request fails.
         self.in_flight.fetch_add(1, Ordering::AcqRel);
         let in_flight = InFlightGuard(&self.in_flight);
+        self.refuse_if_stopping()?;
+        Ok(in_flight)
+    }
+
+    fn refuse_if_stopping(&self) -> Result<(), LeaderUnavailable> {
         if self.draining.is_cancelled() || self.missing_log.get().is_some() {
             return Err(LeaderUnavailable::ShuttingDown);
         }
-        Ok(in_flight)
+        Ok(())
     }
 
     /// Gives the reason if a read failed because the driver has ended without its log.
@@ -127,121 +125,6 @@ impl Requests {
             ReadError::ShuttingDown if self.missing_log.get().is_some() => ReadError::LogMissing,
             error => error,
         }
-    }
-
-    /// Sends a command to the leader and waits until it is committed and applied.
-    pub(crate) fn propose(
-        &self,
-        command: Bytes,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Applied, ProposeError>> {
-        self.propose_with_check(command, Self::check, deadline)
-    }
-
-    fn check(&self, command: &[u8]) -> Result<(), NotApplied> {
-        self.accepts.check(command)?;
-        let is_refused = self.link.layer.get().is_some_and(|layer| (layer.refuses)(command));
-        if is_refused { Err(NotApplied::UnknownCommand) } else { Ok(()) }
-    }
-
-    /// [`propose`](Self::propose) with another check, for a caller that has decoded the command.
-    pub(crate) async fn propose_with_check(
-        &self,
-        command: Bytes,
-        check: fn(&Self, &[u8]) -> Result<(), NotApplied>,
-        deadline: Instant,
-    ) -> Result<Applied, ProposeError> {
-        let begin = Instant::now();
-        let trail = trail::proposal_span(self.id, command.len());
-        facts::report(|| Fact::Proposed(command.clone()));
-        let outcome = match check(self, &command) {
-            Ok(()) => {
-                self.propose_with_redirects(&command, deadline).instrument(trail.clone()).await
-            }
-            Err(why) => Err(why.into()),
-        };
-        let outcome = outcome.map_err(|error| match error {
-            ProposeError::NotApplied(NotApplied::ShuttingDown)
-                if self.missing_log.get().is_some() =>
-            {
-                NotApplied::LogMissing.into()
-            }
-            error => error,
-        });
-        if let Err(ProposeError::NotApplied(_)) = outcome {
-            facts::report(|| Fact::NotApplied(command));
-        }
-        trail::log_answered(&trail, outcome.as_ref().map(|applied| applied.position));
-        self.meters.record_proposal(begin.elapsed(), &outcome);
-        if outcome.is_err() {
-            // A refusal may come without any wait. A caller that retries at once would then keep
-            // its thread for ever from the tasks that could end the overload.
-            tokio::task::coop::consume_budget().await;
-        }
-        outcome
-    }
-
-    async fn propose_with_redirects(
-        &self,
-        command: &Bytes,
-        deadline: Instant,
-    ) -> Result<Applied, ProposeError> {
-        let _in_flight = self.begin_request()?;
-        let mut pause = PAUSE_MIN;
-        let mut redirected = None;
-        let begin = Instant::now();
-        loop {
-            let leader = match redirected {
-                Some(leader) => leader,
-                None => self.wait_for_leader(deadline).await?,
-            };
-            let hint = match self.propose_at(leader, command.clone(), begin, deadline).await {
-                Ok(applied) => return Ok(applied),
-                Err(ProposalFailure::Final(error)) => return Err(error),
-                // The command is in no log, so another node may be asked.
-                Err(ProposalFailure::NotLeader { hint }) => hint.filter(|&hint| hint != leader),
-            };
-            sim::probe("a proposal meets a node that does not lead");
-            // Follows one hint at once, but no second one: if two nodes name each other, both lag.
-            redirected = hint.filter(|_| redirected.is_none());
-            if redirected.is_none() {
-                self.back_off(&mut pause, deadline).await?;
-            }
-        }
-    }
-
-    async fn propose_at(
-        &self,
-        leader: NodeId,
-        command: Bytes,
-        begin: Instant,
-        deadline: Instant,
-    ) -> ProposalResult {
-        trail::log_sent_to(leader);
-        let (proposal, ticket) = Proposal::local(command);
-        let permit =
-            self.shedder.admit(leader, proposal.size_bytes(), deadline, self.apply_progress())?;
-        let permit = permit.after_waiting(begin.elapsed());
-        let answer = if leader == self.id {
-            self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
-                QueueError::Full(_) => ProposalFailure::from(NotApplied::Busy),
-                QueueError::Closed(_) => NotApplied::ShuttingDown.into(),
-            })?;
-            ticket.wait_until(deadline).await
-        } else {
-            self.forwarders.forward(self.group, leader, proposal)?;
-            self.await_forwarded(leader, ticket, deadline).await
-        };
-        permit.finish(&answer);
-        if matches!(answer, Err(ProposalFailure::Final(ProposeError::Unknown(Unknown::Timeout)))) {
-            self.suspect_leader();
-        }
-        answer
-    }
-
-    fn apply_progress(&self) -> ApplyProgress {
-        let commit = self.status.borrow().raft.commit;
-        ApplyProgress { commit, applied: *self.applied.borrow() }
     }
 
     /// Starts the election timer of an idle follower: the leader's host may be up while the leader
@@ -328,9 +211,14 @@ impl Requests {
     ) -> Result<NodeId, LeaderUnavailable> {
         self.refuse_if_removed()?;
         let known = self.leadership.borrow().leader;
-        if let Some(leader) = known {
-            return Ok(leader);
+        match known {
+            Some(leader) => Ok(leader),
+            // Boxed, so that the future of every request stays small.
+            None => Box::pin(self.wait_for_election(deadline)).await,
         }
+    }
+
+    async fn wait_for_election(&self, deadline: Instant) -> Result<NodeId, LeaderUnavailable> {
         self.shedder.on_leader_lost();
         let mut leadership = self.leadership.clone();
         let is_settled = |known: &Leadership| known.leader.is_some() || known.is_left_out;

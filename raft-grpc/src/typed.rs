@@ -49,6 +49,7 @@
 //! deadlines, events, upgrades and alarms.
 
 mod alarms;
+mod attempts;
 mod budget;
 mod cache;
 mod call;

@@ -4,6 +4,7 @@
 //! format never change.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -105,18 +106,21 @@ impl ExactlyOnce {
         if id.after() >= index {
             return Err(IdRefusal::AheadOfLog);
         }
-        if let Some(answer) = self.answers.get(&id) {
-            return Ok(answer.clone());
-        }
+        let place = match self.answers.entry(id) {
+            Entry::Occupied(first) => return Ok(first.get().clone()),
+            Entry::Vacant(place) => place,
+        };
+
         let answer = act();
-        self.insert(id, &answer);
+        self.bytes += answer.len() as u64;
+        // A copy, because a slice would keep all of its buffer alive.
+        place.insert(Bytes::copy_from_slice(&answer));
         self.evict();
         Ok(answer)
     }
 
     fn insert(&mut self, id: CommandId, answer: &[u8]) {
         self.bytes += answer.len() as u64;
-        // A copy, because a slice would keep all of its buffer alive.
         self.answers.insert(id, Bytes::copy_from_slice(answer));
     }
 

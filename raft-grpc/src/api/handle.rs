@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use raft_core::{LogIndex, NodeId, SnapshotId, Timestamp};
 use raft_env::pool::Pool;
 use raft_state_machine::{CommandId, NodeRef, StateMachine};
@@ -19,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::rescue::Backup;
 use crate::api::state_access::{ReadGuard, StateAccess, Unwrapped};
+use crate::common::clock::deadline_after;
 use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
 #[cfg(doc)]
@@ -163,7 +163,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// [`ProposeError::NotApplied`] if the command was certainly not applied,
     /// [`ProposeError::Unknown`] if it may have been.
     pub async fn propose(&self, command: Bytes) -> Result<Applied, ProposeError> {
-        self.propose_within(command, self.shared.request_timeout).await
+        self.shared.requests.propose_within(command, self.shared.request_timeout).await
     }
 
     /// [`propose`](Self::propose) with another timeout.
@@ -175,8 +175,7 @@ impl<S: StateMachine> RaftHandle<S> {
         command: Bytes,
         timeout: Duration,
     ) -> Result<Applied, ProposeError> {
-        let deadline = deadline_in(timeout);
-        self.shared.requests.propose(command, deadline).await
+        self.shared.requests.propose_within(command, timeout).await
     }
 
     /// Waits until the local state satisfies `consistency`, then returns read access to it. Takes
@@ -281,14 +280,24 @@ impl<S: StateMachine> RaftHandle<S> {
         self.read(consistency).await.map(|state| view(&state))
     }
 
-    /// Proposes a batch: replicates several commands at once, and returns the result of each, in
-    /// the same order. They share messages and syncs, so this is much faster than one after the
-    /// other. Each is decided on its own, and other commands may come in between.
+    /// Proposes a batch: replicates several commands as one request, and returns the result of each,
+    /// in the same order. That takes less CPU time than as many calls of [`propose`](Self::propose).
+    ///
+    /// A batch is no transaction. Each command has its own entry and its own result, and other
+    /// commands may come in between. A command that a full queue or a former leader has refused is
+    /// sent again, and may then follow later ones.
+    ///
+    /// A batch may have any length: a long one goes in parts, and each part has
+    /// [`NodeConfig::request_timeout`]. If a part runs out of time, or finds no room at all, the rest
+    /// is not applied. If the future is dropped, any of the commands may be applied.
     pub async fn propose_all(
         &self,
         commands: impl IntoIterator<Item = Bytes>,
     ) -> Vec<Result<Applied, ProposeError>> {
-        join_all(commands.into_iter().map(|command| self.propose(command))).await
+        let requests = &self.shared.requests;
+        let mut batch = Vec::from_iter(commands.into_iter().map(|command| requests.check(command)));
+        requests.propose_all(&mut batch, self.shared.request_timeout).await;
+        batch.into_iter().map(|submission| submission.outcome).collect()
     }
 
     /// Returns read access to the local state, however old the state is. **Blocks the thread**
@@ -749,6 +758,5 @@ fn time_until(deadline: Instant) -> Duration {
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.
 pub(crate) fn deadline_in(timeout: Duration) -> Instant {
-    const YEAR: Duration = Duration::from_hours(365 * 24);
-    Instant::now() + timeout.min(YEAR)
+    deadline_after(Instant::now(), timeout)
 }

@@ -59,3 +59,9 @@ pub(crate) fn wall_clock() -> Timestamp {
     let since_epoch = raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }
+
+/// The end of a timeout. It is at most a year away, so that no timeout overflows the clock.
+pub(crate) fn deadline_after(begin: Instant, timeout: Duration) -> Instant {
+    const YEAR: Duration = Duration::from_hours(365 * 24);
+    begin + timeout.min(YEAR)
+}

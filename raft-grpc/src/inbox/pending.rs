@@ -2,8 +2,6 @@
 //! if its channel is dropped, that is the answer.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use raft_core::{
@@ -12,8 +10,8 @@ use raft_core::{
 };
 use raft_env::sim;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
 
+use super::answers::AnswerSender;
 use crate::common::queue::ByteSize;
 use crate::error::{NotApplied, ProposeError, Unknown};
 
@@ -57,21 +55,15 @@ pub(crate) struct Proposal {
     pub(crate) waiter: Waiter,
 }
 
-impl Proposal {
-    /// Creates a proposal of a caller in this process, and the ticket on which the caller waits.
-    pub(crate) fn local(command: Bytes) -> (Self, ProposalReceiver) {
-        let (sender, answer) = oneshot::channel();
-        let claimed = Arc::new(AtomicBool::new(false));
-        let ticket = ProposalReceiver { answer, claimed: Arc::clone(&claimed) };
-        let waiter = Waiter::Local { answer: sender, claimed };
-        (Self { command, waiter }, ticket)
+impl ByteSize for Proposal {
+    fn size_bytes(&self) -> u64 {
+        entry_bytes(&self.command)
     }
 }
 
-impl ByteSize for Proposal {
-    fn size_bytes(&self) -> u64 {
-        self.command.len() as u64 + raft_core::ENTRY_OVERHEAD_BYTES
-    }
+/// What a command counts for in every limit.
+pub(crate) const fn entry_bytes(command: &[u8]) -> u64 {
+    command.len() as u64 + raft_core::ENTRY_OVERHEAD_BYTES
 }
 
 /// The rules for commands that may enter the log.
@@ -101,12 +93,7 @@ impl CommandLimits {
 #[derive(Debug)]
 pub(crate) enum Waiter {
     /// A caller in this process.
-    Local {
-        answer: oneshot::Sender<ProposalResult>,
-        /// Set by whichever is first: the task that passes the command to a log, or the caller
-        /// after its timeout. So the caller knows whether the command may be in a log.
-        claimed: Arc<AtomicBool>,
-    },
+    Local(AnswerSender),
     /// A follower that forwarded the proposal.
     Forwarded(Forwarded),
 }
@@ -116,17 +103,14 @@ impl Waiter {
     /// another node.
     pub(crate) fn claim_if_waiting(&self) -> bool {
         match self {
-            Self::Local { answer, claimed } => {
-                !answer.is_closed() && !claimed.swap(true, Ordering::AcqRel)
-            }
+            Self::Local(sender) => sender.claim(),
             Self::Forwarded(_) => true,
         }
     }
 
     pub(crate) fn answer(self, answer: ProposalResult) {
         match self {
-            // Sending fails if the caller has given up.
-            Self::Local { answer: to, .. } => drop(to.send(answer)),
+            Self::Local(sender) => sender.send(answer),
             Self::Forwarded(forwarded) => forwarded.answer(answer),
         }
     }
@@ -135,7 +119,7 @@ impl Waiter {
     /// node does not lead, so that it looks for another leader.
     pub(crate) fn reject_for_shutdown(self) {
         let why = match self {
-            Self::Local { .. } => NotApplied::ShuttingDown.into(),
+            Self::Local(_) => NotApplied::ShuttingDown.into(),
             Self::Forwarded(_) => ProposalFailure::NotLeader { hint: None },
         };
         self.answer(Err(why));
@@ -144,7 +128,7 @@ impl Waiter {
     /// Whether the caller has given up.
     fn is_abandoned(&self) -> bool {
         match self {
-            Self::Local { answer, .. } => answer.is_closed(),
+            Self::Local(sender) => sender.is_abandoned(),
             Self::Forwarded(_) => false,
         }
     }
@@ -176,45 +160,6 @@ impl Drop for Forwarded {
         if let Some(permit) = self.permit.take() {
             permit.send((self.id, Err(Unknown::ShuttingDown.into())));
         }
-    }
-}
-
-/// The receiver of a local proposal's answer.
-#[derive(Debug)]
-pub(crate) struct ProposalReceiver {
-    answer: oneshot::Receiver<ProposalResult>,
-    claimed: Arc<AtomicBool>,
-}
-
-impl ProposalReceiver {
-    /// Waits for the answer, or until `deadline`.
-    pub(crate) async fn wait_until(mut self, deadline: Instant) -> ProposalResult {
-        self.answer_by(deadline).await.unwrap_or_else(|| self.time_out())
-    }
-
-    /// The answer, if it comes by then. Otherwise the wait may go on.
-    pub(crate) async fn answer_by(&mut self, moment: Instant) -> Option<ProposalResult> {
-        Some(match timeout_at(moment, &mut self.answer).await.ok()? {
-            Ok(answer) => answer,
-            Err(_dropped) if self.claimed.load(Ordering::Acquire) => {
-                Err(Unknown::ShuttingDown.into())
-            }
-            Err(_dropped) => Err(NotApplied::ShuttingDown.into()),
-        })
-    }
-
-    /// Keeps the command out of every log. Returns false if it is too late for that.
-    pub(crate) fn withdraw(&self) -> bool {
-        !self.claimed.swap(true, Ordering::AcqRel)
-    }
-
-    /// Ends the wait at its deadline.
-    pub(crate) fn time_out(mut self) -> ProposalResult {
-        if self.withdraw() {
-            sim::probe("a proposal times out in a queue");
-            return Err(NotApplied::Timeout.into());
-        }
-        self.answer.try_recv().unwrap_or_else(|_| Err(Unknown::Timeout.into()))
     }
 }
 

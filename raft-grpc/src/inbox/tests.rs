@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
+use super::answers::Answers;
+use super::pending::{ProposalResult, Waiter};
 use super::*;
 
 const OPEN: InputGate = InputGate { frames: true, proposals: true };
@@ -42,8 +44,12 @@ impl Wake for Turns {
     }
 }
 
-fn proposal(bytes: usize) -> Proposal {
-    Proposal::local(vec![0; bytes].into()).0
+/// Returns the refusal, if there is one.
+fn push(inbox: &Inbox, bytes: usize) -> Option<ProposalResult> {
+    let answers = Answers::new(1);
+    let waiter = Waiter::Local(answers.sender(0));
+    inbox.push_proposals([Proposal { command: vec![0; bytes].into(), waiter }]);
+    answers.peek()
 }
 
 #[test]
@@ -55,10 +61,10 @@ fn input_asks_for_one_turn_and_only_if_gate_admits_it() {
     inbox.notify(Notice::Wake);
     assert_eq!(asked(), 1);
     inbox.take(|| OPEN, &mut batch);
-    inbox.try_push_proposal(proposal(1)).unwrap();
+    assert_eq!(push(&inbox, 1), None);
     assert_eq!(asked(), 0, "the turn has not ended");
     inbox.end_turn(InputGate::default(), false);
-    inbox.try_push_proposal(proposal(1)).unwrap();
+    assert_eq!(push(&inbox, 1), None);
     assert_eq!(asked(), 0, "the gate is closed");
     inbox.poke();
     inbox.take(InputGate::default, &mut batch);
@@ -69,16 +75,13 @@ fn input_asks_for_one_turn_and_only_if_gate_admits_it() {
 #[test]
 fn proposals_are_bounded_by_bytes_in_queue_and_in_turn() {
     let (inbox, mut batch) = (Inbox::new(), InputBatch::default());
-    inbox.try_push_proposal(proposal(40 << 20)).unwrap();
-    assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(QueueError::Full(_))));
+    assert_eq!(push(&inbox, 40 << 20), None);
+    assert_eq!(push(&inbox, 1), Some(Err(NotApplied::Busy.into())));
     inbox.take(|| OPEN, &mut InputBatch::default());
-    assert_eq!(
-        (0..40).take_while(|_| inbox.try_push_proposal(proposal(1 << 20)).is_ok()).count(),
-        31
-    );
+    assert_eq!((0..40).take_while(|_| push(&inbox, 1 << 20).is_none()).count(), 31);
     inbox.take(|| OPEN, &mut batch);
     assert_eq!(batch.proposals.len(), 4);
     inbox.refuse_requests();
-    assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(QueueError::Closed(_))));
+    assert_eq!(push(&inbox, 1), Some(Err(NotApplied::ShuttingDown.into())));
     assert_eq!(inbox.depths().proposals, 0);
 }

@@ -1,4 +1,4 @@
-//! The wait for a forwarded proposal, whose leader may be deposed meanwhile.
+//! The wait for forwarded proposals, whose leader may be deposed meanwhile.
 //!
 //! A deposed leader that runs still answers, however slow its disk, its link or its state machine is.
 //! A dead one does not, and its connection takes seconds to show that. Receipts tell them apart.
@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Requests;
 use crate::error::Unknown;
-use crate::inbox::pending::{ProposalFailure, ProposalReceiver, ProposalResult};
+use crate::inbox::answers::Answers;
+use crate::inbox::pending::ProposalFailure;
 
 /// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
@@ -26,35 +27,36 @@ const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 impl Requests {
-    /// Waits for the answer of `leader`, unless that was deposed and will not answer.
+    /// Waits for the answers of `leader`, unless that was deposed and will not answer. Returns the
+    /// outcome of the commands that were sent and have no answer.
     pub(super) async fn await_forwarded(
         &self,
         leader: NodeId,
-        mut ticket: ProposalReceiver,
+        answers: &Answers,
         deadline: Instant,
-    ) -> ProposalResult {
+    ) -> Unknown {
         // After a redirect, this node may still believe in the predecessor.
         let (begun, believed) = (Instant::now(), self.leadership.borrow().leader);
-        if let Some(answer) = ticket.answer_by(deadline.min(begun + USUAL_WAIT)).await {
-            return answer;
+        if answers.wait_until(deadline.min(begun + USUAL_WAIT)).await {
+            return Unknown::Timeout;
         }
+
         // Boxed, so that the future of every proposal stays small.
         Box::pin(async move {
             let successor = tokio::select! {
                 biased;
-                answer = ticket.answer_by(deadline) => return answer.unwrap_or_else(|| ticket.time_out()),
+                _ = answers.wait_until(deadline) => return Unknown::Timeout,
                 Some(successor) = self.successor_of(leader, believed) => successor,
             };
-            if ticket.withdraw() {
-                return Err(ProposalFailure::NotLeader { hint: Some(successor) });
-            }
+            answers.withdraw_queued(&ProposalFailure::NotLeader { hint: Some(successor) });
+
             // The wait so far is an estimate of a round trip, because it mostly includes an election.
             let grace = (begun.elapsed() + RECEIPT_DELAY).clamp(GRACE_MIN, GRACE_MAX);
             tokio::select! {
                 biased;
-                answer = ticket.wait_until(deadline) => answer,
-                () = self.links.await_silence(leader, grace) => Err(Unknown::LeadershipLost.into()),
-                () = self.await_timeout() => Err(Unknown::LeadershipLost.into()),
+                _ = answers.wait_until(deadline) => Unknown::Timeout,
+                () = self.links.await_silence(leader, grace) => Unknown::LeadershipLost,
+                () = self.await_timeout() => Unknown::LeadershipLost,
             }
         })
         .await

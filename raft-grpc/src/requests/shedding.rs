@@ -23,8 +23,7 @@ use raft_core::{LogIndex, NodeId};
 use raft_env::sync::lock;
 use tokio::time::Instant;
 
-use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::inbox::pending::{ProposalFailure, ProposalResult};
+use crate::error::NotApplied;
 
 /// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
 /// been the cause, so a sample from an earlier one counts as at least this many bytes, unless
@@ -89,10 +88,20 @@ struct LatencySample {
     taken: Instant,
 }
 
-/// A proposal in the queue.
+/// What has become of the proposals of one permit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally {
+    pub(crate) applied_bytes: u64,
+    /// How many may be in a log, and have got no answer in time.
+    pub(crate) timeouts: u32,
+}
+
+/// Proposals that have entered the queue together.
 pub(crate) struct Permit<'a> {
     shedder: &'a LoadShedder,
     epoch: u64,
+    /// At least one.
+    commands: usize,
     bytes: u64,
     begun: Instant,
     budget: Duration,
@@ -102,11 +111,12 @@ pub(crate) struct Permit<'a> {
 }
 
 impl LoadShedder {
-    /// Admits a proposal of this size, unless it is expected to miss its deadline.
+    /// Admits proposals of these sizes, up to the first that is expected to miss its deadline. So a
+    /// batch gets as far as its commands would one by one.
     pub(crate) fn admit(
         &self,
         leader: NodeId,
-        bytes: u64,
+        sizes: impl IntoIterator<Item = u64>,
         deadline: Instant,
         progress: ApplyProgress,
     ) -> Result<Permit<'_>, NotApplied> {
@@ -126,14 +136,25 @@ impl LoadShedder {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
         let budget = deadline.saturating_duration_since(begun);
-        if queue.is_too_long(budget) && !queue.is_one_batch_with(bytes, budget) {
+
+        let (mut commands, mut bytes) = (0, 0);
+        for size in sizes {
+            if queue.is_too_long(budget) && !queue.is_one_batch_with(size, budget) {
+                break;
+            }
+            queue.waiting += size;
+            bytes += size;
+            commands += 1;
+        }
+        if commands == 0 {
             return Err(NotApplied::Busy);
         }
-        queue.waiting += bytes;
+
         let (epoch, applied_before) = (queue.epoch, queue.applied);
         Ok(Permit {
             shedder: self,
             epoch,
+            commands,
             bytes,
             begun,
             budget,
@@ -220,15 +241,20 @@ impl RecentDelays {
 }
 
 impl Permit<'_> {
-    /// Notes how long the proposal has looked for a leader. A short wait does not count, because
+    /// How many proposals it admits.
+    pub(crate) const fn commands(&self) -> usize {
+        self.commands
+    }
+
+    /// Notes since when the proposals have looked for a leader. A short wait does not count, because
     /// overload may cause one election after the other, and must still be noticed.
-    pub(crate) fn after_waiting(mut self, time: Duration) -> Self {
-        self.is_from_outage = is_standing(time, self.budget);
+    pub(crate) fn waiting_since(mut self, begin: Instant) -> Self {
+        self.is_from_outage = is_standing(self.begun.saturating_duration_since(begin), self.budget);
         self
     }
 
-    /// Takes a sample from the proposal's answer.
-    pub(crate) fn finish(self, answer: &ProposalResult) {
+    /// Takes a sample from the answers.
+    pub(crate) fn finish(self, Tally { applied_bytes, timeouts }: Tally) {
         let latency = self.begun.elapsed();
         let mut queue = lock(&self.shedder.0);
         let is_current = queue.epoch == self.epoch;
@@ -236,32 +262,35 @@ impl Permit<'_> {
         if !is_current && (queue.has_succeeded || !queue.is_congested()) {
             return;
         }
-        match answer {
-            Ok(_) if is_current => {
-                queue.applied += self.bytes;
-                queue.has_succeeded = true;
-                let is_late = latency > self.budget / 2;
-                queue.capacity_bytes = is_late.then(|| queue.applied - self.applied_before);
-                // A window that grew until the next timeout would fill a narrow link with dead entries.
-                if !is_late {
-                    queue.batch_bytes = (queue.batch_bytes + self.bytes).min(BATCH_BYTES);
-                }
+
+        let has_applied = is_current && applied_bytes > 0;
+        if has_applied {
+            queue.applied += applied_bytes;
+            queue.has_succeeded = true;
+            let is_late = latency > self.budget / 2;
+            queue.capacity_bytes = is_late.then(|| queue.applied - self.applied_before);
+            // A window that grew until the next timeout would fill a narrow link with dead entries.
+            if !is_late {
+                queue.batch_bytes = (queue.batch_bytes + applied_bytes).min(BATCH_BYTES);
             }
-            // All that have waited through an outage arrive at once, and with little time left.
-            Err(_) if self.is_from_outage && !queue.is_congested() => return,
-            // The queue is at least that slow. A timeout far below the last sample says nothing.
-            Err(ProposalFailure::Final(ProposeError::Unknown(Unknown::Timeout)))
-                if queue.last.is_none_or(|last| last.latency / 2 < latency) =>
-            {
-                if is_current {
-                    queue.batch_bytes /= 2;
-                }
-            }
-            _ => return,
         }
-        // A timeout shows only that this proposal takes longer, not that nothing moves. For a large
+
+        // A timeout shows that the queue is at least that slow. But all that have waited through an
+        // outage arrive at once, and with little time left. One far below the last sample says nothing.
+        let shows_slowness = timeouts > 0
+            && (!self.is_from_outage || queue.is_congested())
+            && queue.last.is_none_or(|last| last.latency / 2 < latency);
+        if shows_slowness && is_current {
+            queue.batch_bytes = queue.batch_bytes.unbounded_shr(timeouts);
+        }
+        if !has_applied && !shows_slowness {
+            return;
+        }
+
+        // A timeout shows only that one proposal takes longer, not that nothing moves. For a large
         // one, it shows no high rate either.
-        let bytes = (queue.applied - self.applied_before).max(self.bytes.min(INHERITED_BYTES_MIN));
+        let one_proposal = (self.bytes / self.commands as u64).min(INHERITED_BYTES_MIN);
+        let bytes = (queue.applied - self.applied_before).max(one_proposal);
         let sample = LatencySample { latency, bytes, taken: self.begun + latency };
         queue.last = Some(if is_current { sample } else { queue.inherited(sample) });
     }
@@ -278,19 +307,18 @@ impl Drop for Permit<'_> {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::LogPosition;
     use tokio::time::advance;
 
     use super::*;
-    use crate::Applied;
 
     const BUDGET: Duration = Duration::from_secs(2);
+    const TIMED_OUT: Tally = Tally { applied_bytes: 0, timeouts: 1 };
 
     /// With this state machine no batch is exempt, so the measured rate alone decides.
     const STUCK: ApplyProgress = ApplyProgress { commit: LogIndex(1), applied: LogIndex(0) };
 
     fn admit(shedder: &LoadShedder, leader: u64) -> Option<Permit<'_>> {
-        shedder.admit(NodeId::new(leader).unwrap(), 1000, Instant::now() + BUDGET, STUCK).ok()
+        shedder.admit(NodeId::new(leader).unwrap(), [1000], Instant::now() + BUDGET, STUCK).ok()
     }
 
     /// Those of 100 proposals that are admitted.
@@ -300,19 +328,20 @@ mod tests {
 
     async fn time_out(permit: Permit<'_>) {
         advance(BUDGET).await;
-        permit.finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
+        permit.finish(TIMED_OUT);
     }
 
     async fn apply(permit: Permit<'_>) {
         advance(Duration::from_millis(80)).await;
-        permit.finish(&Ok(Applied { position: LogPosition::default(), response: "".into() }));
+        let applied_bytes = permit.bytes;
+        permit.finish(Tally { applied_bytes, timeouts: 0 });
     }
 
     /// A burst while the state machine is one entry behind this commit index.
     fn burst_at(shedder: &LoadShedder, commit: u64) -> Vec<Permit<'_>> {
         let (leader, deadline) = (NodeId::new(1).unwrap(), Instant::now() + BUDGET);
         let progress = ApplyProgress { commit: LogIndex(commit), applied: LogIndex(commit - 1) };
-        (0..100).filter_map(|_| shedder.admit(leader, 1024, deadline, progress).ok()).collect()
+        (0..100).filter_map(|_| shedder.admit(leader, [1024], deadline, progress).ok()).collect()
     }
 
     async fn apply_late(permit: Permit<'_>) {
@@ -345,6 +374,21 @@ mod tests {
         assert_eq!([2, 2, 3].map(|commit| burst_at(&shedder, commit).len()), [32; 3]);
         advance(BUDGET / 2).await;
         assert_eq!([3, 4].map(|commit| burst_at(&shedder, commit).len()), [1; 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn proposals_under_one_permit_get_as_far_as_single_ones() {
+        let shedder = LoadShedder::default();
+        let leader = NodeId::new(1).unwrap();
+        let together =
+            || shedder.admit(leader, [1000; 100], Instant::now() + BUDGET, STUCK).unwrap();
+        let first = together();
+        assert_eq!(first.commands(), 100);
+        advance(BUDGET).await;
+        first.finish(Tally { applied_bytes: 30_000, timeouts: 70 });
+
+        let singles = burst(&shedder, 1).len();
+        assert_eq!((singles, together().commands()), (21, 21), "two thirds of the measured rate");
     }
 
     #[tokio::test(start_paused = true)]
@@ -386,7 +430,9 @@ mod tests {
     async fn timeout_after_long_wait_for_leader_sheds_nothing() {
         for (wait, admitted) in [(BUDGET / 4, 32), (BUDGET / 2, 100)] {
             let shedder = LoadShedder::default();
-            time_out(admit(&shedder, 1).unwrap().after_waiting(wait)).await;
+            let begin = Instant::now();
+            advance(wait).await;
+            time_out(admit(&shedder, 1).unwrap().waiting_since(begin)).await;
             assert_eq!(burst_at(&shedder, 2).len(), admitted);
         }
     }
@@ -414,10 +460,11 @@ mod tests {
     /// A caller with this budget times out, and then is refused.
     async fn shed_impatient_caller(shedder: &LoadShedder, budget_ms: u64) {
         let budget = Duration::from_millis(budget_ms);
-        let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget, STUCK);
+        let hurry =
+            || shedder.admit(NodeId::new(1).unwrap(), [1000], Instant::now() + budget, STUCK);
         let (first, _second) = (hurry().unwrap(), hurry());
         advance(budget).await;
-        first.finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
+        first.finish(TIMED_OUT);
         let _third = hurry();
         assert!(hurry().is_err());
     }
@@ -444,14 +491,15 @@ mod tests {
         apply(admit(&shedder, 1).unwrap()).await;
         let hasty = admit(&shedder, 1).unwrap();
         advance(Duration::from_millis(50)).await;
-        hasty.finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
+        hasty.finish(TIMED_OUT);
         assert!(burst(&shedder, 1).len() > 20);
     }
 
     #[tokio::test(start_paused = true)]
     async fn timeout_of_large_proposal_keeps_shedding() {
         let shedder = LoadShedder::default();
-        let large = shedder.admit(NodeId::new(1).unwrap(), 1 << 20, Instant::now() + BUDGET, STUCK);
+        let large =
+            shedder.admit(NodeId::new(1).unwrap(), [1 << 20], Instant::now() + BUDGET, STUCK);
         time_out(large.unwrap()).await;
         assert!(burst(&shedder, 1).len() < 50);
     }
@@ -475,7 +523,7 @@ mod tests {
         assert!(admit(&shedder, 1).is_none());
         apply(admit(&shedder, 2).unwrap()).await;
         let measured = burst(&shedder, 2).len();
-        hung.remove(0).finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
+        hung.remove(0).finish(TIMED_OUT);
         drop(hung);
         assert_eq!(burst(&shedder, 2).len(), measured);
     }

@@ -2,7 +2,7 @@
 //! leader's log, to the disks, and to the state machines.
 //!
 //! While the trace is off, it costs one check of a static for each *batch*, and one for each
-//! received command; so it has level trace and its own target, [`TARGET`]. Each command has a span
+//! proposal; so it has level trace and its own target, [`TARGET`]. Each proposal has a span
 //! at the node that received it, within the caller's span. All later steps handle many commands at
 //! once, and log the first and last position of each batch. The span records the command's position
 //! when the command is answered, so the lines of all nodes can be matched.
@@ -15,9 +15,10 @@ use crate::error::ProposeError;
 /// The target to filter by: `RUST_LOG=info,raft_grpc::trail=trace`.
 const TARGET: &str = "raft_grpc::trail";
 
-/// The span of a proposal, from the call to the answer.
-pub(crate) fn proposal_span(node: NodeId, bytes: usize) -> Span {
-    trace_span!(target: TARGET, "proposal", %node, bytes, entry = field::Empty)
+/// The span of a proposal, from the call to the answer. That of a batch also has its length.
+pub(crate) fn proposal_span(node: NodeId, commands: usize, bytes: usize) -> Span {
+    let commands = (commands != 1).then_some(commands);
+    trace_span!(target: TARGET, "proposal", %node, commands, bytes, entry = field::Empty)
 }
 
 /// The command is sent to this node, which should lead.
@@ -25,17 +26,20 @@ pub(crate) fn log_sent_to(leader: NodeId) {
     trace!(target: TARGET, "asks {leader}");
 }
 
-/// The caller gets the answer: the position of the applied command, or an error.
-pub(crate) fn log_answered(proposal: &Span, outcome: Result<LogPosition, &ProposeError>) {
+/// The caller gets its answers: logs the position of the last applied command, and the first error.
+pub(crate) fn log_answered<'a>(
+    proposal: &Span,
+    mut outcomes: impl Iterator<Item = Result<LogPosition, &'a ProposeError>> + Clone,
+) {
     if proposal.is_disabled() {
         return;
     }
-    match outcome {
-        Ok(position) => {
-            proposal.record("entry", field::display(position));
-            trace!(target: TARGET, parent: proposal, "answered: it is applied");
-        }
-        Err(why) => trace!(target: TARGET, parent: proposal, "answered: {why}"),
+    if let Some(position) = outcomes.clone().flatten().max() {
+        proposal.record("entry", field::display(position));
+    }
+    match outcomes.find_map(Result::err) {
+        None => trace!(target: TARGET, parent: proposal, "answered: it is applied"),
+        Some(why) => trace!(target: TARGET, parent: proposal, "answered: {why}"),
     }
 }
 

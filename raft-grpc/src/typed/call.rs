@@ -1,39 +1,26 @@
-//! Typed calls: one id for all attempts, and an error that speaks of all of them.
+//! Typed calls, their options and their errors.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_core::{LogPosition, NodeId};
 use raft_state_machine::{CommandId, IdRefusal};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::codec::{FormatError, ReadBack};
+use super::codec::FormatError;
 use super::comparison::Comparison;
-use super::format::{AttemptOutcome, CALL_HEAD_BYTES, decode_outcome, encode_command, join_call};
 use super::local::NodeLocal;
 use super::machine::Typed;
 use super::replicated::Replicated;
-use super::versions::{announced_version, warn_of_endless_wait};
-use crate::api::handle::{Consistency, RaftHandle, deadline_in};
+use super::versions::warn_of_endless_wait;
+#[cfg(doc)]
+use crate::api::handle::Consistency;
+use crate::api::handle::RaftHandle;
 #[cfg(doc)]
 use crate::config::NodeConfig;
 use crate::error::{NotApplied, ProposeError, ReadError};
 use crate::inbox::admin::OrderError;
-use crate::inbox::pending::Applied;
 use crate::version_rule::holders::HoldReason;
-
-/// A call lasts for so many request timeouts, because one attempt may wait at a leader that has died.
-const TIMEOUTS_PER_CALL: u32 = 3;
-
-/// The bounds of the exponential backoff between two attempts.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// How long the first call of a new cluster waits for the version of its release.
-const FIRST_RAISE_WAIT: Duration = Duration::from_secs(2);
 
 /// Why a [call](RaftHandle::call) has no response. [`may_have_effect`](Self::may_have_effect) tells
 /// whether its command may have counted.
@@ -162,7 +149,23 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// # Errors
     /// See [`CallError`].
     pub async fn call(&self, command: A::Command) -> Result<A::Response, CallError> {
-        Ok(self.call_with_retries(CallOptions::default(), &command).await?.response)
+        Ok(self.call_one(&command, None, None).await?.response)
+    }
+
+    /// Replicates several commands as one request, and returns the result of each, in the same
+    /// order. That takes less CPU time than as many calls of [`call`](Self::call).
+    ///
+    /// **Each command takes effect at most once**, and has its own id and its own result. A batch is no
+    /// transaction: other commands may come in between, and a retried command may follow later ones.
+    ///
+    /// A batch may have any length. It gives up when no command has got a response for three times
+    /// [`NodeConfig::request_timeout`]. If the future is dropped, any of the commands may take effect.
+    pub async fn call_all(
+        &self,
+        commands: impl IntoIterator<Item = A::Command>,
+    ) -> Vec<Result<A::Response, CallError>> {
+        let commands = Vec::from_iter(commands);
+        self.call_in_parts(&commands).await
     }
 
     /// [`call`](Self::call) for a caller that retries by itself, such as a client in another process.
@@ -180,7 +183,7 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         id: CommandId,
         command: A::Command,
     ) -> Result<A::Response, CallError> {
-        Ok(self.call_with_retries(CallOptions::default().id(id), &command).await?.response)
+        Ok(self.call_one(&command, Some(id), None).await?.response)
     }
 
     /// [`call`](Self::call) with a timeout or an id, which also tells the position in the log.
@@ -192,7 +195,7 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         command: A::Command,
         options: CallOptions,
     ) -> Result<Called<A::Response>, CallError> {
-        self.call_with_retries(options, &command).await
+        self.call_one(&command, options.id, options.timeout).await
     }
 
     /// How this node's state compares with those of the other members, and whether it reads back.
@@ -252,147 +255,4 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
             () = self.shared().stopped.cancelled() => Err(ReadError::ShuttingDown),
         }
     }
-
-    /// `in_doubt` is the id of an earlier attempt that may have counted. While there is none, each
-    /// attempt gets a new id, which is then not too old. Once there is one, all attempts keep it.
-    async fn call_with_retries(
-        &self,
-        CallOptions { id: mut in_doubt, timeout }: CallOptions,
-        command: &A::Command,
-    ) -> Result<Called<A::Response>, CallError> {
-        let needed = A::version_needed(command);
-        if needed > A::VERSION.max(1) {
-            return Err(CallError::UnreleasedVersion { needed, release: A::VERSION });
-        }
-        let read_back = ReadBack::of::<A>(self.shared().requests.link.is_test());
-        let command = encode_command::<A>(command, read_back).map_err(CallError::Unencodable)?;
-        let accepts = self.shared().requests.accepts;
-        accepts.check_size(CALL_HEAD_BYTES + command.len()).map_err(CallError::NotApplied)?;
-        let usual = self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL);
-        let deadline = deadline_in(timeout.unwrap_or(usual));
-        let (mut pause, mut refused_at) = (PAUSE_MIN, LogIndex(0));
-        loop {
-            let caught_up = self.catch_up(needed, deadline).await;
-            let id = in_doubt.unwrap_or_else(|| self.local_id(refused_at));
-            let attempt = match caught_up {
-                // The version only rises, so no earlier attempt has been proposed either.
-                Ok(version) if version < needed => {
-                    return Err(CallError::NotApplied(NotApplied::UnknownCommand));
-                }
-                Ok(_) => self.attempt(join_call(id, &command), deadline).await,
-                Err(why) => Err(why.into()),
-            };
-            let last = match attempt {
-                Ok(Applied { position, response }) => match decode_outcome::<A>(&response) {
-                    AttemptOutcome::Response(response) => return Ok(Called { response, position }),
-                    AttemptOutcome::Lost(why) => return Err(CallError::ResponseLost(why)),
-                    AttemptOutcome::Unreadable(why) => {
-                        let own = self.own_response(id, position.index, deadline).await;
-                        let response = own.ok_or(CallError::ResponseLost(why))?;
-                        return Ok(Called { response, position });
-                    }
-                    AttemptOutcome::Refused(why) if in_doubt.is_some() => {
-                        return Err(CallError::IdRefused(why));
-                    }
-                    // This node lags far. The only copy with this id has had no effect.
-                    AttemptOutcome::Refused(_) => {
-                        refused_at = position.index;
-                        NotApplied::Busy.into()
-                    }
-                },
-                Err(error) => error,
-            };
-            if let Some((position, fatal)) = self.shared().requests.link.panicked.get()
-                && *fatal == join_call(id, &command)
-            {
-                return Err(CallError::Panicked { id, position: *position });
-            }
-            if !last.is_retry_safe() {
-                in_doubt = Some(id);
-            }
-            let retry_at = Instant::now() + with_jitter(pause);
-            if !is_transient_here(&last) || retry_at >= deadline {
-                return Err(match (in_doubt, last) {
-                    (None, ProposeError::NotApplied(why)) => CallError::NotApplied(why),
-                    (_, last) => CallError::Unknown { id, last },
-                });
-            }
-            sleep_until(retry_at).await;
-            pause = (pause * 2).min(PAUSE_MAX);
-        }
-    }
-
-    /// A leader of another release may give a response that this one cannot read whole. But this
-    /// node applies the command too.
-    async fn own_response(
-        &self,
-        id: CommandId,
-        index: LogIndex,
-        deadline: Instant,
-    ) -> Option<A::Response> {
-        let read = self.read_within(Consistency::AtLeast(index), self.attempt_timeout(deadline));
-        match decode_outcome::<A>(read.await.ok()?.kept_response(id)?) {
-            AttemptOutcome::Response(response) => Some(response),
-            _ => None,
-        }
-    }
-
-    /// An id that costs no message.
-    fn local_id(&self, at_least: LogIndex) -> CommandId {
-        // The applied index is 0 after a start, and the status may be a second old.
-        let commit = self.shared().status.borrow().raft.commit;
-        let applied = *self.shared().applied.borrow();
-        CommandId::new(commit.max(applied).max(at_least), raft_env::random())
-    }
-
-    /// Keeps a release that cannot read the log from adding to it. The earlier release could not
-    /// read those commands, so neither would start any more.
-    ///
-    /// Returns a version that the cluster has reached. If that is less than `needed`, it is the latest.
-    async fn catch_up(&self, needed: u32, deadline: Instant) -> Result<u32, NotApplied> {
-        let has_caught_up = &NodeLocal::of(self.shared()).has_caught_up;
-        if has_caught_up.load(Ordering::Relaxed) && (needed <= 1 || needed <= self.version()) {
-            return Ok(needed);
-        }
-        let read = self.read_within(Consistency::Linearizable, self.attempt_timeout(deadline));
-        read.await.map(drop).map_err(|error| match error {
-            ReadError::NoLeader => NotApplied::NoLeader,
-            ReadError::NotAMember => NotApplied::NotAMember,
-            ReadError::Busy => NotApplied::Busy,
-            ReadError::Timeout => NotApplied::Timeout,
-            ReadError::ShuttingDown => NotApplied::ShuttingDown,
-            ReadError::LogMissing => NotApplied::LogMissing,
-        })?;
-        let link = &self.shared().requests.link;
-        let is_new_cluster = link.changed_at().max(link.restored_at()) == LogIndex(0);
-        if is_new_cluster {
-            let until = deadline.min(Instant::now() + FIRST_RAISE_WAIT);
-            let version = announced_version::<A>(self.shared());
-            let _ = timeout_at(until, self.wait_for_version(version)).await;
-        }
-        has_caught_up.store(true, Ordering::Relaxed);
-        Ok(self.version())
-    }
-
-    async fn attempt(&self, call: Bytes, deadline: Instant) -> Result<Applied, ProposeError> {
-        // The call has checked the size and the version, and the encoder has read the command back.
-        let deadline = deadline_in(self.attempt_timeout(deadline));
-        self.shared().requests.propose_with_check(call, |_, _| Ok(()), deadline).await
-    }
-
-    fn attempt_timeout(&self, deadline: Instant) -> Duration {
-        deadline.saturating_duration_since(Instant::now()).min(self.shared().request_timeout)
-    }
-}
-
-/// Whether a retry at this same node may succeed.
-fn is_transient_here(error: &ProposeError) -> bool {
-    use NotApplied::{LogMissing, NotAMember, ShuttingDown};
-    error.is_transient()
-        && !matches!(error, ProposeError::NotApplied(ShuttingDown | NotAMember | LogMissing))
-}
-
-/// Between half of the pause and all of it, so that callers who failed together do not return together.
-fn with_jitter(pause: Duration) -> Duration {
-    pause / 2 + pause * (raft_env::random() % 512) as u32 / 1024
 }

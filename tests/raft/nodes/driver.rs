@@ -1,5 +1,6 @@
 //! Tests of the driver of `raft-grpc` on virtual time. `SEED=7` runs them in another world.
 
+mod batches;
 mod budget;
 mod checkpoints;
 mod damage;
@@ -36,4 +37,5 @@ mod spares;
 mod stalls;
 mod transient_slowness;
 mod turns;
+mod two_operators;
 mod warnings;

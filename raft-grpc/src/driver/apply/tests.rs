@@ -7,9 +7,9 @@ use std::task::{Context, Wake};
 
 use raft_core::{Term, Timestamp};
 use raft_state_machine::{Capture, RestoreError};
-use tokio::sync::oneshot;
 
 use super::*;
+use crate::inbox::answers::Answers;
 
 struct NoopMachine;
 
@@ -48,8 +48,8 @@ fn applied_index_is_published_before_proposer_is_answered() {
         applied: LogPosition::default(),
         latest: Timestamp(0),
     });
-    let (answer, answered) = oneshot::channel();
-    let mut answered = pin!(answered);
+    let answers = Answers::new(1);
+    let mut answered = pin!(answers.wait());
     let waker = Arc::clone(&watcher).into();
     assert!(answered.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
 
@@ -60,7 +60,7 @@ fn applied_index_is_published_before_proposer_is_answered() {
         timestamp,
         payload: Payload::Command(Bytes::new()),
     };
-    let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
+    let waiter = Waiter::Local(answers.sender(0));
     let entries = vec![command(1), command(2)];
     let waiters = VecDeque::from([(LogIndex(1), waiter)]);
     let mut batch = ApplyBatch { entries, waiters };
@@ -162,24 +162,25 @@ fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
     (applier.spawn(&Pool::fixed("apply-n1", 1).unwrap()), machine, (of_applied, inbox))
 }
 
-fn push_command(
-    queue: &ApplyQueue,
-    index: u64,
-    command: &'static str,
-) -> oneshot::Receiver<ProposalResult> {
-    let (answer, answered) = oneshot::channel();
-    let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
+async fn answer_to(answers: Answers) -> ProposalResult {
+    answers.wait().await;
+    answers.peek().unwrap()
+}
+
+fn push_command(queue: &ApplyQueue, index: u64, command: &'static str) -> Answers {
+    let answers = Answers::new(1);
+    let waiter = Waiter::Local(answers.sender(0));
+    assert!(waiter.claim_if_waiting());
     let entry = Entry { payload: Payload::Command(command.into()), ..entry(index) };
     queue.push(vec![entry], VecDeque::from([(LogIndex(index), waiter)]));
-    answered
+    answers
 }
 
 #[test]
 fn inline_apply_keeps_order_and_never_waits_for_readers() {
     let (queue, machine, _ends) = spawn_applier();
-    let place = |answer: oneshot::Receiver<ProposalResult>| {
-        answer.blocking_recv().unwrap().unwrap().response
-    };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let place = |answers| runtime.block_on(answer_to(answers)).unwrap().response;
     assert_eq!(place(push_command(&queue, 1, "quick")), "driver");
     let reader = machine.blocking_read();
     let delayed = push_command(&queue, 2, "quick");
@@ -189,7 +190,7 @@ fn inline_apply_keeps_order_and_never_waits_for_readers() {
         let (slow, quick) =
             (push_command(&queue, index, "slow"), push_command(&queue, index + 1, "quick"));
         assert_eq!(place(slow), "thread");
-        assert!(quick.blocking_recv().unwrap().is_ok());
+        assert!(runtime.block_on(answer_to(quick)).is_ok());
     }
     let begin = Instant::now();
     while queue.backlog.unfinished.load(Ordering::Acquire) > 0 {
@@ -201,10 +202,11 @@ fn inline_apply_keeps_order_and_never_waits_for_readers() {
 
 #[tokio::test]
 async fn failed_inline_apply_stops_node_and_later_entries() {
+    let dropped = Err(Unknown::ShuttingDown.into());
     for command in ["panic", "unknown"] {
         let (queue, _machine, (mut applied, inbox)) = spawn_applier();
-        assert!(push_command(&queue, 1, command).await.is_err());
-        assert!(push_command(&queue, 1, "quick").await.is_err());
+        assert_eq!(answer_to(push_command(&queue, 1, command)).await, dropped);
+        assert_eq!(answer_to(push_command(&queue, 1, "quick")).await, dropped);
         assert!(matches!(
             (command, inbox.next(|it| it.results.pop()).await),
             ("panic", WorkerResult::Failed(Fatal::StateMachinePanicked { .. }))
@@ -224,10 +226,10 @@ async fn superseded_snapshot_and_its_later_entries_are_skipped() {
     for snapshot in snapshots {
         let next = snapshot.index().0 + 1;
         queue.restore(snapshot, store.clone());
-        let answer = push_command(&queue, next, "quick").await.unwrap();
+        let answer = answer_to(push_command(&queue, next, "quick")).await;
         assert_eq!(answer.is_ok(), next == 31, "{next}: {answer:?}");
         if next != 31 {
-            let later = push_command(&queue, next + 1, "quick").await.unwrap();
+            let later = answer_to(push_command(&queue, next + 1, "quick")).await;
             assert!(later.is_err(), "the queue is empty, but the state is still behind");
         }
     }

@@ -1,10 +1,9 @@
 //! Every caller gets exactly one answer, and the right one.
 
-use std::time::Duration;
-
 use raft_core::{LogPosition, Payload, Timestamp};
 
 use super::*;
+use crate::inbox::answers::Answers;
 
 fn position(index: u64, term: u64) -> LogPosition {
     LogPosition::new(Term(term), LogIndex(index))
@@ -20,10 +19,11 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 /// A waiter, and the ticket of its caller.
-fn claimed_waiter() -> (Waiter, ProposalReceiver) {
-    let (proposal, ticket) = Proposal::local(Bytes::new());
-    assert!(proposal.waiter.claim_if_waiting());
-    (proposal.waiter, ticket)
+fn claimed_waiter() -> (Waiter, Answers) {
+    let ticket = Answers::new(1);
+    let waiter = Waiter::Local(ticket.sender(0));
+    assert!(waiter.claim_if_waiting());
+    (waiter, ticket)
 }
 
 fn register_proposals(
@@ -31,16 +31,12 @@ fn register_proposals(
     first: u64,
     term: u64,
     count: u64,
-) -> Vec<ProposalReceiver> {
+) -> Vec<Answers> {
     let (waiters, tickets): (Vec<_>, _) = (0..count).map(|_| claimed_waiter()).unzip();
     let waiters = waiters.into_iter().map(|waiter| (waiter, 50)).collect();
     let (first, last) = (position(first, term), position(first + count - 1, term));
     pending.register(Proposed { first, last }, waiters);
     tickets
-}
-
-fn try_answer(ticket: &mut ProposalReceiver) -> Option<ProposalResult> {
-    ticket.answer.try_recv().ok()
 }
 
 fn superseded_answer() -> Option<ProposalResult> {
@@ -50,77 +46,50 @@ fn superseded_answer() -> Option<ProposalResult> {
 #[test]
 fn committed_entry_completes_only_proposal_of_same_term() {
     let mut pending = PendingProposals::default();
-    let mut old = register_proposals(&mut pending, 4, 1, 3);
-    let mut new = register_proposals(&mut pending, 5, 3, 2);
+    let old = register_proposals(&mut pending, 4, 1, 3);
+    let new = register_proposals(&mut pending, 5, 3, 2);
     let taken = pending.take_committed(&[entry(3, 1), entry(4, 1), entry(5, 3)]);
     let indexes: Vec<u64> = taken.iter().map(|(index, _)| index.0).collect();
     assert_eq!(indexes, [4, 5]);
-    assert_eq!(try_answer(&mut old[0]), None, "to be answered by the apply stage");
-    assert_eq!(try_answer(&mut old[1]), superseded_answer(), "5@3 was chosen, not 5@1");
-    assert_eq!(try_answer(&mut new[0]), None);
-    assert_eq!(try_answer(&mut old[2]), None, "6 is open");
+    assert_eq!(old[0].peek(), None, "to be answered by the apply stage");
+    assert_eq!(old[1].peek(), superseded_answer(), "5@3 was chosen, not 5@1");
+    assert_eq!(new[0].peek(), None);
+    assert_eq!(old[2].peek(), None, "6 is open");
     assert!(!pending.is_empty());
 }
 
 #[test]
 fn overwritten_entries_fail_only_proposals_of_same_term() {
     let mut pending = PendingProposals::default();
-    let mut old = register_proposals(&mut pending, 4, 1, 3);
-    let mut new = register_proposals(&mut pending, 4, 3, 3);
+    let old = register_proposals(&mut pending, 4, 1, 3);
+    let new = register_proposals(&mut pending, 4, 3, 3);
     let (first, last, fate) = (position(5, 1), position(6, 1), Fate::Superseded);
     pending.on_outcome(ProposalOutcome { first, last, fate });
-    let old: Vec<_> = old.iter_mut().map(try_answer).collect();
+    let old: Vec<_> = old.iter().map(Answers::peek).collect();
     assert_eq!(old, [None, superseded_answer(), superseded_answer()]);
-    assert!(new.iter_mut().all(|ticket| try_answer(ticket).is_none()));
+    assert!(new.iter().all(|ticket| ticket.peek().is_none()));
 }
 
 #[test]
 fn committed_proposal_is_not_answered_before_apply() {
     let mut pending = PendingProposals::default();
-    let mut tickets = register_proposals(&mut pending, 1, 1, 1);
+    let tickets = register_proposals(&mut pending, 1, 1, 1);
     let (first, last, fate) = (position(1, 1), position(1, 1), Fate::Committed);
     pending.on_outcome(ProposalOutcome { first, last, fate });
-    assert_eq!(try_answer(&mut tickets[0]), None);
+    assert_eq!(tickets[0].peek(), None);
     pending.fail_all(&Unknown::ShuttingDown);
-    assert_eq!(try_answer(&mut tickets[0]), Some(Err(Unknown::ShuttingDown.into())));
-}
-
-#[tokio::test(start_paused = true)]
-async fn timeout_of_queued_proposal_reports_not_applied() {
-    let (proposal, ticket) = Proposal::local(Bytes::new());
-    let deadline = Instant::now() + Duration::from_secs(1);
-    assert_eq!(ticket.wait_until(deadline).await, Err(NotApplied::Timeout.into()));
-    assert!(!proposal.waiter.claim_if_waiting(), "it must not be handed to a log any more");
-}
-
-#[tokio::test(start_paused = true)]
-async fn timeout_of_submitted_proposal_reports_unknown_outcome() {
-    let (waiter, ticket) = claimed_waiter();
-    let deadline = Instant::now() + Duration::from_secs(1);
-    assert_eq!(ticket.wait_until(deadline).await, Err(Unknown::Timeout.into()));
-    assert!(waiter.is_abandoned());
+    assert_eq!(tickets[0].peek(), Some(Err(Unknown::ShuttingDown.into())));
 }
 
 #[tokio::test]
-async fn dropped_proposal_fails_with_shutdown_error() {
-    let deadline = Instant::now() + Duration::from_mins(1);
-    let (proposal, ticket) = Proposal::local(Bytes::new());
-    drop(proposal);
-    assert_eq!(ticket.wait_until(deadline).await, Err(NotApplied::ShuttingDown.into()));
-    let (waiter, ticket) = claimed_waiter();
-    drop(waiter);
-    assert_eq!(ticket.wait_until(deadline).await, Err(Unknown::ShuttingDown.into()));
-
+async fn dropped_forwarded_proposal_fails_with_shutdown_error() {
     let (answers, mut queue) = mpsc::channel(1);
     drop(Forwarded::new(7, answers.reserve_owned().await.unwrap()));
     assert_eq!(queue.recv().await, Some((7, Err(Unknown::ShuttingDown.into()))));
 }
 
 #[test]
-fn abandoned_proposal_is_not_proposed_and_is_removed() {
-    let (proposal, ticket) = Proposal::local(Bytes::new());
-    drop(ticket);
-    assert!(!proposal.waiter.claim_if_waiting());
+fn abandoned_proposal_is_removed() {
     let mut pending = PendingProposals::default();
     drop(register_proposals(&mut pending, 1, 1, 1));
     pending.remove_abandoned();

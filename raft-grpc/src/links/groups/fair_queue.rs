@@ -90,9 +90,24 @@ pub(crate) struct FairSender<T> {
 impl<T: HasGroup> FairSender<T> {
     /// Sends an item without waiting. Returns the item if its group's share has no space.
     pub(crate) fn try_send(&self, item: T) -> Result<(), QueueError<T>> {
-        let (group, bytes) = (item.group(), item.size_bytes());
+        self.try_send_all([item])
+    }
+
+    /// Sends items up to the first for which there is no space, and returns that one.
+    pub(crate) fn try_send_all(
+        &self,
+        items: impl IntoIterator<Item = T>,
+    ) -> Result<(), QueueError<T>> {
         let mut state = self.shared.lock_state();
-        let FairQueueState { shares, active, buffers, closed } = &mut *state;
+        let sent = items.into_iter().try_for_each(|item| self.push(&mut state, item));
+        drop(state);
+        self.shared.changed.notify_one();
+        sent
+    }
+
+    fn push(&self, state: &mut FairQueueState<T>, item: T) -> Result<(), QueueError<T>> {
+        let (group, bytes) = (item.group(), item.size_bytes());
+        let FairQueueState { shares, active, buffers, closed } = state;
         if *closed {
             return Err(QueueError::Closed(item));
         }
@@ -107,8 +122,6 @@ impl<T: HasGroup> FairSender<T> {
         }
         share.items.push_back(item);
         share.bytes += bytes;
-        drop(state);
-        self.shared.changed.notify_one();
         Ok(())
     }
 }

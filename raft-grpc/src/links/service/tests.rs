@@ -13,6 +13,7 @@ use tonic::transport::Channel;
 
 use super::*;
 use crate::api::node::testing::start_on_disk;
+use crate::error::NotApplied;
 use crate::fuzz::test_identity;
 use crate::inbox::pending::ProposalFailure;
 use crate::links::connect::connect;

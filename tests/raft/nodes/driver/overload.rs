@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_tests::simulated::{
-    Cluster, Node, advance_time, block_on, send_few_heartbeats, simulate, simulate_seed, world,
+    Cluster, Counter, Node, advance_time, block_on, send_few_heartbeats, simulate, simulate_seed,
+    world,
 };
-use raft_grpc::{NotApplied, ProposeError, RoleKind};
+use raft_grpc::{Applied, NotApplied, ProposeError, RaftHandle, RoleKind};
 use raft_testkit::{Link, Task, Work};
 use test_size::run_seeds;
 use tokio::time::{Instant, sleep};
@@ -28,6 +29,8 @@ const WRITES_PER_ROUND_TRIP: u32 = (64 << 10) / 150;
 #[derive(Clone, Copy, Debug)]
 struct Clients {
     count: u32,
+    /// How many commands a client sends at once.
+    batch: usize,
     command_bytes: usize,
     /// The time from the start of one client to that of the next.
     spacing: Duration,
@@ -39,11 +42,21 @@ struct Clients {
 impl Clients {
     const CROWD: Self = Self {
         count: 96,
+        batch: 1,
         command_bytes: 20_000,
         spacing: Duration::ZERO,
         follower_delay: Duration::ZERO,
         measured: Duration::from_secs(10),
     };
+
+    /// A batch has the timeout of its node.
+    async fn send(self, node: &RaftHandle<Counter>) -> Vec<Result<Applied, ProposeError>> {
+        let command = Bytes::from(vec![0; self.command_bytes]);
+        match self.batch {
+            1 => vec![node.propose_within(command, TIMEOUT).await],
+            batch => node.propose_all(vec![command; batch]).await,
+        }
+    }
 
     /// The proposals after the warm-up that are applied, and those with an unknown outcome.
     fn overload(self, cluster: &Cluster) -> (usize, usize) {
@@ -56,14 +69,14 @@ impl Clients {
                 let (begun, mut counts) = (Instant::now(), (0, 0));
                 sleep(delay).await;
                 while begun.elapsed() < warm + self.measured {
-                    let command = vec![0; self.command_bytes].into();
-                    let outcome = node.propose_within(command, TIMEOUT).await;
-                    let counts_now =
-                        usize::from((warm..warm + self.measured).contains(&begun.elapsed()));
-                    match outcome {
-                        Ok(_) => counts.0 += counts_now,
-                        Err(ProposeError::Unknown(_)) => counts.1 += counts_now,
-                        Err(_) => sleep(Duration::from_millis(100)).await,
+                    let outcomes = self.send(&node).await;
+                    if (warm..warm + self.measured).contains(&begun.elapsed()) {
+                        let is_unknown = |it: &&_| matches!(it, Err(ProposeError::Unknown(_)));
+                        counts.0 += outcomes.iter().flatten().count();
+                        counts.1 += outcomes.iter().filter(is_unknown).count();
+                    }
+                    if let Some(Err(ProposeError::NotApplied(_))) = outcomes.last() {
+                        sleep(Duration::from_millis(100)).await;
                     }
                 }
                 counts
@@ -134,6 +147,37 @@ fn random_overload_that_reaches_followers_late_does_not_collapse() {
             let spacing = Duration::from_millis(draw(150));
             let delay = Duration::from_secs(5 + draw(15));
             check_late_overload(draw(2) == 0, spacing, delay);
+        });
+    });
+}
+
+/// Links or state machines take ten commands a second, so a whole batch may outlast the timeout.
+#[test]
+#[ignore = "slow: left to the gate"]
+fn random_overload_by_batches_keeps_goodput_and_certain_outcomes() {
+    run_seeds(4, |seed| {
+        simulate_seed(seed, || {
+            let draw = |end: u64| world().random() % end;
+            let cluster =
+                Cluster::new(3).with_config(|it| it.request_timeout = TIMEOUT).start_all();
+            let batch = 4 << draw(4);
+            let mut clients = Clients {
+                count: Clients::CROWD.count / batch,
+                batch: batch as usize,
+                spacing: Duration::from_millis(draw(150)) * batch,
+                measured: Duration::from_secs(30),
+                ..Clients::CROWD
+            };
+            if draw(2) == 0 {
+                cluster.set_links(Link::throttled(200_000), |_, _| true);
+            } else {
+                slow_down_all(&cluster, Work::Apply, Duration::from_millis(100));
+                clients.command_bytes = 100;
+            }
+
+            let (applied, unknown) = clients.overload(&cluster);
+            assert!(applied >= 150, "{applied} of 300 applied: {clients:?}");
+            assert!(4 * unknown <= applied, "{unknown} unknown, {applied} applied: {clients:?}");
         });
     });
 }

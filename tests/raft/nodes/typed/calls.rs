@@ -10,7 +10,7 @@ use raft_grpc::typed::{CallError, convert_backup};
 use raft_grpc::{CommandId, IdRefusal, LogIndex, NotApplied, ProposeError};
 use raft_testkit::Link;
 
-use super::board::{Add as _, Board, Command};
+use super::board::{Add as _, Board, Command, nest};
 
 const ADD_ONE: Command = Command::Add { amount: 1 };
 
@@ -70,6 +70,51 @@ fn call_whose_answer_is_lost_retries_with_its_id() {
         let ids = Vec::from_iter(attempts.map(|(id, _)| id));
         assert!(ids.len() > 1 && ids.iter().all(|id| *id == ids[0]), "{ids:?}");
         assert_eq!(nodes[1].state().total, 111);
+    });
+}
+
+#[test]
+fn batch_whose_answers_are_lost_counts_each_command_once() {
+    simulate(|| {
+        let cluster = Cluster::typed().with_config(|it| it.request_timeout = SECOND);
+        let nodes = cluster.start_all_typed::<Board>();
+        nodes[1].add(1000);
+        world().set_link(&nodes[0].machine, &nodes[1].machine, Link::CUT);
+        let commands =
+            [ADD_ONE, Command::SetTree(nest(0.into(), 100)), Command::Add { amount: 10 }];
+        let batch = nodes[1].spawn(async |node| node.call_all(commands).await);
+        advance_time(SECOND * 3 / 2);
+        assert_eq!(nodes[2].add(100), 1111, "the first attempts have counted");
+
+        world().heal();
+        let results = block_on(batch);
+        let [Ok(first), Err(refusal), Ok(last)] = &results[..] else { panic!("{results:?}") };
+        assert_matches!(refusal, CallError::Unencodable(_));
+        assert_eq!([first.total, last.total, nodes[1].state().total], [1001, 1011, 1111]);
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn long_batch_completes_or_gives_up_after_time_of_one_call() {
+    simulate(|| {
+        const COMMANDS: usize = 2500;
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
+        let call_all = || nodes[1].run(async |node| node.call_all(vec![ADD_ONE; COMMANDS]).await);
+        let totals = call_all().into_iter().map(|result| result.unwrap().total);
+        assert!(totals.eq(1..=COMMANDS as u64));
+
+        cluster.set_links(Link::CUT, |_, to| to == 2);
+        let begin = world().now();
+        let results = call_all();
+        assert!(world().now() - begin < 16 * SECOND, "three request timeouts");
+        assert_eq!(results[COMMANDS - 1], Err(CallError::NotApplied(NotApplied::Timeout)));
+
+        let Err(CallError::Unknown { id, .. }) = results[1] else { panic!("{:?}", results[1]) };
+        let before = nodes[2].add(0);
+        assert_eq!(nodes[2].call_with_id(id, ADD_ONE).unwrap().total, COMMANDS as u64 + 2);
+        assert_eq!(nodes[2].add(0), before);
     });
 }
 

@@ -71,6 +71,33 @@ impl Oracle {
             Some(id) => node.call_with_id(id, number).await,
             None => node.call(number).await,
         };
+        self.record(node, number, id, outcome)
+    }
+
+    /// Makes a call amid others in a batch. Returns its id if its outcome is unknown.
+    async fn call_in_batch(&self, node: &Handle, number: u64) -> Option<CommandId> {
+        let mut numbers = Vec::from_iter((0..=number % 6).map(|_| self.next_number()));
+        numbers.insert(numbers.len() / 2, number);
+        let outcomes = node.call_all(numbers.clone()).await;
+        assert_eq!(outcomes.len(), numbers.len());
+
+        let mut own_id = None;
+        for (sent, outcome) in numbers.into_iter().zip(outcomes) {
+            let id = self.record(node, sent, None, outcome);
+            if sent == number {
+                own_id = id;
+            }
+        }
+        own_id
+    }
+
+    fn record(
+        &self,
+        node: &Handle,
+        number: u64,
+        id: Option<CommandId>,
+        outcome: Result<usize, CallError>,
+    ) -> Option<CommandId> {
         match outcome {
             Ok(place) => {
                 let group = node.status().cluster_id?;
@@ -173,6 +200,7 @@ impl Reach {
 #[derive(Clone, Copy)]
 enum Request {
     Call(u64, Option<CommandId>),
+    CallInBatch(u64),
     NewId,
     Mark,
     Check,
@@ -182,6 +210,7 @@ impl Request {
     async fn serve(self, oracle: Rc<Oracle>, node: Handle) -> Option<CommandId> {
         match self {
             Self::Call(number, id) => return oracle.call(&node, number, id).await,
+            Self::CallInBatch(number) => return oracle.call_in_batch(&node, number).await,
             Self::NewId => return node.new_command_id().await.ok(),
             Self::Mark => drop(node.propose(MARK).await),
             Self::Check => drop(oracle.check(&node).await),
@@ -201,6 +230,7 @@ async fn session(
         0 => Request::Mark,
         1 => Request::Check,
         2..7 => Request::NewId,
+        7..11 => Request::CallInBatch(number),
         _ => Request::Call(number, None),
     };
     let Some(id) = send(first).await.flatten() else { return };
