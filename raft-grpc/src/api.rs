@@ -9,5 +9,6 @@ pub(crate) mod host;
 pub(crate) mod io;
 pub(crate) mod local;
 pub(crate) mod node;
+mod removals;
 pub(crate) mod rescue;
 pub(crate) mod state_access;

@@ -313,7 +313,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
     /// Captures the state in a linearizable read, with all that
     /// [`restore_backup`](crate::restore_backup) needs. Writes wait only for
-    /// [`StateMachine::snapshot`].
+    /// [`StateMachine::snapshot`]. That call has no timeout, because its time grows with the state.
     ///
     /// # Errors
     /// The same as for [`read`](Self::read).
@@ -325,8 +325,11 @@ impl<S: StateMachine> RaftHandle<S> {
         drop(self.read(Consistency::Linearizable).await?);
         let (lock, cluster) = (Arc::clone(&self.machine), self.status().cluster);
         let link = Arc::clone(&self.shared.requests.link);
+        let (on_locked, locked) = tokio::sync::oneshot::channel();
         let capture = move || {
             let guard = Some(lock.blocking_guard()).filter(|it| it.is_intact)?;
+            // No write should wait for a caller that has given up.
+            on_locked.send(()).ok()?;
             let (position, timestamp) = (guard.applied(), guard.timestamp());
             let (state, replay_differs) = (guard.snapshot(), link.replay_differs());
             Some(Backup { cluster, position, timestamp, state, lost: None, replay_differs })
@@ -335,8 +338,10 @@ impl<S: StateMachine> RaftHandle<S> {
         let (done, captured) = tokio::sync::oneshot::channel();
         let work = move || drop(done.send(catch_unwind(AssertUnwindSafe(capture))));
         let _ = raft_env::thread::spawn("backup", work);
-        let captured = timeout_at(deadline, captured).await.map_err(|_| ReadError::Timeout)?;
-        let captured = captured.map_err(|_no_thread| ReadError::ShuttingDown)?;
+        if timeout_at(deadline, locked).await.is_err() {
+            return Err(ReadError::Timeout);
+        }
+        let captured = captured.await.map_err(|_no_thread| ReadError::ShuttingDown)?;
         captured.unwrap_or_else(|panic| resume_unwind(panic)).ok_or(ReadError::ShuttingDown)
     }
 
@@ -511,7 +516,8 @@ impl<S: StateMachine> RaftHandle<S> {
 
     /// Replaces a member: [makes `new` a voter](Self::add_voter), and only then removes `old`, which
     /// may be down. Works on any node and is safe to repeat: if `old` is no member, it succeeds only if
-    /// `new` is a voter already.
+    /// `new` is a voter already. It removes `old` only while `new` is a voter, and never a node that
+    /// has taken the id of `old` during the call.
     ///
     /// # Errors
     /// See [`OrderError`]. After [`Unfinished`](OrderError::Unfinished), `new` is a member.
@@ -522,25 +528,10 @@ impl<S: StateMachine> RaftHandle<S> {
         address: &str,
         timeout: Duration,
     ) -> Result<(), OrderError> {
-        if old == new {
-            return Err(OrderError::ReplacesItself(old));
-        }
         let deadline = deadline_in(timeout);
-        // This node may lag behind the members.
-        let read = self.read_within(Consistency::Linearizable, timeout).await.map(drop);
-        read.map_err(|error| match error {
-            ReadError::Busy => OrderError::Busy,
-            // Not `Timeout`, which would leave open whether the members have changed.
-            ReadError::Timeout => OrderError::NotLeader { leader: None },
-            ReadError::ShuttingDown | ReadError::LogMissing => OrderError::ShuttingDown,
-            _ => OrderError::NotLeader { leader: self.leader() },
-        })?;
-        let members = self.status().raft.membership;
-        if !members.contains(old) && !members.is_voter(new) {
-            return Err(OrderError::NothingToReplace(old));
-        }
+        let before = self.begin_replacement(old, new, deadline).await?;
         self.add_voter(new, address, time_until(deadline)).await?;
-        self.remove_member(old, time_until(deadline)).await.map_err(OrderError::unfinished)
+        self.finish_replacement(&before, old, new, deadline).await
     }
 
     /// Removes a member. If it is the leader, it hands over its leadership. Works on any node and
@@ -577,12 +568,17 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Removes the other voters; other learners stay. Waits until the new voters have caught up.
     /// Works on any node and is safe to repeat, as [`add_member`](Self::add_member) is.
     ///
+    /// It removes only nodes that were voters when the call began. If it would remove another one,
+    /// it fails with [`PromotedMeanwhile`](OrderError::PromotedMeanwhile).
+    ///
     /// # Errors
     /// See [`OrderError`]. The members are then as before, unless the error
     /// [may have an effect](OrderError::may_have_effect).
     #[doc(alias("change_membership", "joint consensus"))]
     pub async fn set_voters(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
-        self.change_members(MembershipEdit::SetVoters(voters.to_vec()), timeout).await
+        let deadline = deadline_in(timeout);
+        let (before, _) = self.current_members(deadline).await?;
+        self.set_voters_since(&before, voters, deadline).await
     }
 
     /// Moves the group to these hosts: adds those that are no members yet, and makes them
@@ -596,14 +592,15 @@ impl<S: StateMachine> RaftHandle<S> {
     /// [removed](Self::remove_member).
     #[doc(alias = "rebalance")]
     pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
-        let (deadline, leader) = (deadline_in(timeout), self.leader());
-        let left = || time_until(deadline);
+        let deadline = deadline_in(timeout);
+        let (before, _) = self.current_members(deadline).await?;
+        let leader = self.leader();
         // For a member, this only checks that it still has its directory.
         for &id in voters.iter().filter(|&&id| Some(id) != leader) {
             let known = self.shared.identity.book.get(id).ok_or(OrderError::UnknownAddress(id))?;
-            self.add_member(id, &known.address, left()).await?;
+            self.add_member(id, &known.address, time_until(deadline)).await?;
         }
-        self.set_voters(voters, left()).await
+        self.set_voters_since(&before, voters, deadline).await
     }
 
     /// Transfers leadership to the voter `to`, or without `to` to the eligible voter with the highest
@@ -630,7 +627,7 @@ impl<S: StateMachine> RaftHandle<S> {
         }
     }
 
-    async fn change_members(
+    pub(super) async fn change_members(
         &self,
         edit: MembershipEdit,
         timeout: Duration,
@@ -752,7 +749,7 @@ async fn until<T>(deadline: Instant, wait: impl Future<Output = T>) -> Result<T,
     timeout_at(deadline, wait).await.map_err(|_| ReadError::Timeout)
 }
 
-fn time_until(deadline: Instant) -> Duration {
+pub(super) fn time_until(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }
 

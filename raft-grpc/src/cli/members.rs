@@ -3,17 +3,16 @@
 
 use std::time::Duration;
 
-use raft_core::{LogIndex, Membership, NodeId};
+use raft_core::{ChangeRefusal, Membership, NodeId};
 use raft_state_machine::StateMachine;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
-use super::output::list;
+use super::output::{list, printable};
 use super::request::Change;
 use crate::admin::AdminFailure;
-use crate::api::handle::{Consistency, RaftHandle};
-use crate::error::ReadError;
-use crate::inbox::admin::OrderError;
+use crate::api::handle::RaftHandle;
+use crate::inbox::admin::{Lag, OrderError};
 
 /// The time limit of one request to the leader. Progress is shown after each.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,21 +32,22 @@ pub(super) async fn change<S: StateMachine>(
             Ok(format!("{id} is a member"))
         }
         Change::Add { id, address, learner: false } => {
-            until_caught_up(progress, || node.add_voter(id, &address, STEP_TIMEOUT)).await?;
+            add_voter(node, id, &address, progress).await?;
             Ok(format!("{id} is a voter"))
         }
         Change::Promote { id } => {
-            until_caught_up(progress, || node.promote(id, STEP_TIMEOUT)).await?;
+            until_caught_up(node, progress, || node.promote(id, STEP_TIMEOUT)).await?;
             Ok(format!("{id} is a voter"))
         }
         Change::Replace { old, new, address } => {
-            let replace = || node.replace_member(old, new, &address, STEP_TIMEOUT);
-            until_caught_up(progress, replace).await?;
+            let before = node.begin_replacement(old, new, step_deadline()).await?;
+            add_voter(node, new, &address, progress).await?;
+            node.finish_replacement(&before, old, new, step_deadline()).await?;
             Ok(format!("{new} is a voter, and {old} is no member; stop its process"))
         }
         Change::Remove { id } => {
             // However late the request arrives, it removes no replacement with the same id.
-            let (members, index) = current_members(node).await?;
+            let (members, index) = node.current_members(step_deadline()).await?;
             node.remove_member_as_of(id, index, STEP_TIMEOUT).await?;
             Ok(match members.contains(id) {
                 true => format!("{id} is no longer a member; stop its process"),
@@ -55,61 +55,97 @@ pub(super) async fn change<S: StateMachine>(
             })
         }
         Change::SetVoters { voters, remove } => {
-            loop {
-                // Before each request, because the wait may be long.
-                check_removals(&current_members(node).await?.0, &voters, &remove)?;
-                let asked = Instant::now();
-                match node.set_voters(&voters, STEP_TIMEOUT).await {
-                    Err(error) if is_catching_up(&error) => wait(progress, &error, asked).await,
-                    ended => break ended?,
-                }
-            }
+            // No other voters than these are removed, however long the wait is.
+            let (before, _) = node.current_members(step_deadline()).await?;
+            check_removals(&before, &voters, &remove)?;
+            let set_voters = || node.set_voters_since(&before, &voters, step_deadline());
+            until_caught_up(node, progress, set_voters).await?;
             Ok(format!("the voters are {}", list(&voters)))
         }
     }
 }
 
-async fn until_caught_up<F: Future<Output = Result<(), OrderError>>>(
+fn step_deadline() -> Instant {
+    Instant::now() + STEP_TIMEOUT
+}
+
+/// Adds the node once, so that the wait does not undo its removal by another operator.
+async fn add_voter<S: StateMachine>(
+    node: &RaftHandle<S>,
+    id: NodeId,
+    address: &str,
+    progress: &watch::Sender<String>,
+) -> Result<(), OrderError> {
+    node.check_new_voter(id, address)?;
+    let mut informed_in = node.status().raft.term;
+    node.add_member(id, address, STEP_TIMEOUT).await?;
+
+    loop {
+        let asked = Instant::now();
+        match node.promote(id, STEP_TIMEOUT).await {
+            Err(error) if is_worth_waiting(&error) => wait(node, progress, &error, asked).await,
+            ended => return ended.map_err(OrderError::unfinished),
+        }
+
+        // The address is not in the log, so a new leader may lack it.
+        let term = node.status().raft.term;
+        if term != informed_in {
+            repeat_address(node, id, address).await.map_err(OrderError::unfinished)?;
+            informed_in = term;
+        }
+    }
+}
+
+async fn repeat_address<S: StateMachine>(
+    node: &RaftHandle<S>,
+    id: NodeId,
+    address: &str,
+) -> Result<(), OrderError> {
+    let (members, _) = node.current_members(step_deadline()).await?;
+    if !members.contains(id) {
+        return Err(OrderError::NotAMember(id));
+    }
+    node.add_member(id, address, STEP_TIMEOUT).await
+}
+
+async fn until_caught_up<S: StateMachine, F: Future<Output = Result<(), OrderError>>>(
+    node: &RaftHandle<S>,
     progress: &watch::Sender<String>,
     request: impl Fn() -> F,
 ) -> Result<(), OrderError> {
-    let mut has_added = false;
     loop {
         let asked = Instant::now();
         match request().await {
-            Err(error) if is_catching_up(&error) => {
-                has_added |= error.may_have_effect();
-                wait(progress, &error, asked).await;
-            }
-            Err(error) if has_added && !error.may_have_effect() => return Err(error.unfinished()),
+            Err(error) if is_worth_waiting(&error) => wait(node, progress, &error, asked).await,
             ended => return ended,
         }
     }
 }
 
-fn is_catching_up(error: &OrderError) -> bool {
-    matches!(last_step(error), OrderError::NotCaughtUp { .. })
+/// A step ends as stale only if it had no time left to check its condition again.
+const fn is_worth_waiting(error: &OrderError) -> bool {
+    matches!(
+        error,
+        OrderError::NotCaughtUp { .. } | OrderError::Change(ChangeRefusal::Stale { .. })
+    )
 }
 
-fn last_step(error: &OrderError) -> &OrderError {
-    if let OrderError::Unfinished(step) = error { last_step(step) } else { error }
-}
-
-async fn wait(progress: &watch::Sender<String>, error: &OrderError, asked: Instant) {
-    progress.send_replace(format!("waiting (Ctrl-C keeps it a learner): {}", last_step(error)));
-    sleep_until(asked + PAUSE).await;
-}
-
-/// The members as of an index that is at least that of every change before this call.
-async fn current_members<S: StateMachine>(
+async fn wait<S: StateMachine>(
     node: &RaftHandle<S>,
-) -> Result<(Membership, LogIndex), ReadError> {
-    let index = node.read(Consistency::Linearizable).await?.applied().index;
-    // The published status is a moment late.
-    let mut status = node.watch_status();
-    let published = timeout(STEP_TIMEOUT, status.wait_for(|it| it.raft.commit >= index)).await;
-    let status = published.map_err(|_| ReadError::Timeout)?.map_err(|_| ReadError::ShuttingDown)?;
-    Ok((status.raft.membership.clone(), status.raft.commit))
+    progress: &watch::Sender<String>,
+    error: &OrderError,
+    asked: Instant,
+) {
+    let mut news = format!("waiting (Ctrl-C keeps it a learner): {error}");
+    // The leader says only that the learner is silent. This node's own link may know why.
+    if let OrderError::NotCaughtUp { id, lag: Lag::Silent } = *error
+        && let Some(link) = node.status().peers.iter().find(|link| link.id == id && !link.connected)
+        && let Some(cause) = &link.error
+    {
+        news += &format!("\n{id} is not connected: {}", printable(cause));
+    }
+    progress.send_replace(news);
+    sleep_until(asked + PAUSE).await;
 }
 
 /// To leave a voter out is not enough to remove it.

@@ -49,3 +49,8 @@ pub(super) fn finish(ended: Result<(), Failure>) -> ExitCode {
 pub(super) fn list(items: impl IntoIterator<Item: ToString>) -> String {
     Vec::from_iter(items.into_iter().map(|it| it.to_string())).join(", ")
 }
+
+/// Text of other nodes must not control the terminal.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

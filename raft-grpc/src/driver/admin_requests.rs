@@ -113,13 +113,12 @@ impl Driver {
                 return Err(OrderError::AddressInUse(member));
             }
         }
-        if let MembershipEdit::Remove(id, Some(as_of)) = *edit
-            && status.membership.target().contains(id)
-            && status.membership_index > as_of
-        {
+        let target = target_membership(&status.membership, edit);
+        // A request that would change nothing needs no condition.
+        if target != Ok(None) && edit.as_of().is_some_and(|index| status.membership_index > index) {
             return Err(ChangeRefusal::Stale { actual: status.membership_index }.into());
         }
-        let target = target_membership(&status.membership, edit)?;
+        let target = target?;
         // Before the wait for a learner, which cannot help.
         if let Some(target) = &target {
             self.identity.check_voters(target)?;

@@ -81,7 +81,7 @@ impl fmt::Display for LeaderRequest {
             Self::Change(MembershipEdit::AddLearner { id, .. }) => write!(f, "add {id}"),
             Self::Change(MembershipEdit::Promote(id)) => write!(f, "promote {id}"),
             Self::Change(MembershipEdit::Remove(id, _)) => write!(f, "remove {id}"),
-            Self::Change(MembershipEdit::SetVoters(ids)) => {
+            Self::Change(MembershipEdit::SetVoters(ids, _)) => {
                 f.write_str("let only these vote:")?;
                 ids.iter().try_for_each(|id| write!(f, " {id}"))
             }
@@ -109,11 +109,20 @@ pub(crate) enum MembershipEdit {
     Promote(NodeId),
     /// Removes a member; with an index, only if the members have not changed after it.
     Remove(NodeId, Option<LogIndex>),
-    /// Makes exactly these members the voters, and removes the other voters.
-    SetVoters(Vec<NodeId>),
+    /// Makes exactly these members the voters, and removes the other voters; with an index, only if
+    /// the members have not changed after it. Only peers of release 0.3.0 send none.
+    SetVoters(Vec<NodeId>, Option<LogIndex>),
 }
 
 impl MembershipEdit {
+    /// The index after which the members must not have changed.
+    pub(crate) const fn as_of(&self) -> Option<LogIndex> {
+        match self {
+            Self::Remove(_, index) | Self::SetVoters(_, index) => *index,
+            Self::AddLearner { .. } | Self::Promote(_) => None,
+        }
+    }
+
     /// The learners that the change makes voters.
     pub(crate) fn promoted_learners<'a>(
         &'a self,
@@ -121,7 +130,7 @@ impl MembershipEdit {
     ) -> impl Iterator<Item = NodeId> + 'a {
         let wanted = match self {
             Self::Promote(id) => std::slice::from_ref(id),
-            Self::SetVoters(ids) => ids,
+            Self::SetVoters(ids, _) => ids,
             Self::AddLearner { .. } | Self::Remove(..) => &[],
         };
         wanted.iter().copied().filter(|id| now.target().learners().contains(id))
@@ -172,7 +181,7 @@ pub(crate) fn target_membership(
     match *edit {
         MembershipEdit::AddLearner { id, .. } if now.contains(id) => return Ok(None),
         MembershipEdit::AddLearner { id, .. } => learners.push(id),
-        MembershipEdit::SetVoters(ref wanted) => {
+        MembershipEdit::SetVoters(ref wanted, _) => {
             if let Some(stranger) = wanted.iter().find(|id| !now.contains(**id)) {
                 return Err(OrderError::NotAMember(*stranger));
             }
@@ -460,7 +469,7 @@ impl AdminSender {
 }
 
 /// Pauses before a retry, and returns whether there is time for one.
-async fn pause_for_retry(deadline: Instant) -> bool {
+pub(crate) async fn pause_for_retry(deadline: Instant) -> bool {
     if Instant::now() + RETRY_PAUSE + RETRY_TIME_MIN >= deadline {
         return false;
     }

@@ -31,8 +31,7 @@ fn membership_edits_are_applied_idempotently() {
     assert_eq!(after(MembershipEdit::Remove(id(2), None)), Ok(Some(members(&[1, 3], &[4]))));
     assert_eq!(after(MembershipEdit::Remove(id(4), None)), Ok(Some(members(&[1, 2, 3], &[]))));
     assert_eq!(after(MembershipEdit::Remove(id(5), None)), Ok(None));
-    let only =
-        |ids: &[u64]| MembershipEdit::SetVoters(ids.iter().map(|&number| id(number)).collect());
+    let only = |ids: &[u64]| MembershipEdit::SetVoters(ids.iter().copied().map(id).collect(), None);
     assert_eq!(after(only(&[4, 2, 4])), Ok(Some(members(&[2, 4], &[]))));
     assert_eq!(after(only(&[1])), Ok(Some(members(&[1], &[4]))));
     assert_eq!(after(only(&[3, 2, 1])), Ok(None));

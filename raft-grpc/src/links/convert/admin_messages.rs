@@ -7,7 +7,9 @@ use super::{Malformed, decode_node_id};
 use crate::inbox::admin::{AdminOutcome, Lag, LeaderRequest, MembershipEdit, OrderError};
 use crate::links::wire;
 use crate::links::wire::order_reply::{self, Outcome, Reason, Refusal};
-use crate::links::wire::order_request::{AddMember, Order, SetVoters, TransferLeadership};
+use crate::links::wire::order_request::{
+    AddMember, Order, SetVoters, SetVotersAsOf, TransferLeadership,
+};
 use crate::only_initial_member::OnlyInitialMember;
 
 /// The maximum length of a refusal's text.
@@ -23,8 +25,12 @@ pub(crate) fn admin_request_to_wire(wanted: &LeaderRequest) -> Order {
         }
         LeaderRequest::Change(MembershipEdit::Promote(id)) => Order::Promote(id.get()),
         LeaderRequest::Change(MembershipEdit::Remove(id, _)) => Order::RemoveMember(id.get()),
-        LeaderRequest::Change(MembershipEdit::SetVoters(ids)) => {
-            Order::SetVoters(SetVoters { nodes: ids.iter().map(|id| id.get()).collect() })
+        LeaderRequest::Change(MembershipEdit::SetVoters(ids, as_of)) => {
+            let nodes = ids.iter().map(|id| id.get()).collect();
+            match as_of {
+                Some(index) => Order::SetVotersAsOf(SetVotersAsOf { nodes, index: index.0 }),
+                None => Order::SetVoters(SetVoters { nodes }),
+            }
         }
         LeaderRequest::Transfer(to) => {
             Order::TransferLeadership(TransferLeadership { to: to.map(NodeId::get) })
@@ -49,15 +55,23 @@ pub(crate) fn admin_request_from_wire(order: Option<Order>) -> Result<LeaderRequ
             decode_node_id(id, "OrderRequest.remove_member")?,
             None,
         )),
-        Order::SetVoters(SetVoters { nodes }) => {
-            let ids = nodes.into_iter().map(|id| decode_node_id(id, "SetVoters.nodes"));
-            LeaderRequest::Change(MembershipEdit::SetVoters(ids.collect::<Result<_, _>>()?))
+        Order::SetVoters(SetVoters { nodes }) => set_voters_from_wire(nodes, None)?,
+        Order::SetVotersAsOf(SetVotersAsOf { nodes, index }) => {
+            set_voters_from_wire(nodes, Some(LogIndex(index)))?
         }
         Order::TransferLeadership(TransferLeadership { to }) => {
             let to = to.map(|id| decode_node_id(id, "TransferLeadership.to")).transpose()?;
             LeaderRequest::Transfer(to)
         }
     })
+}
+
+fn set_voters_from_wire(
+    nodes: Vec<u64>,
+    as_of: Option<LogIndex>,
+) -> Result<LeaderRequest, Malformed> {
+    let ids = nodes.into_iter().map(|id| decode_node_id(id, "SetVoters.nodes"));
+    Ok(LeaderRequest::Change(MembershipEdit::SetVoters(ids.collect::<Result<_, _>>()?, as_of)))
 }
 
 /// Encodes the result of a request.
@@ -243,7 +257,8 @@ mod tests {
             LeaderRequest::Change(MembershipEdit::AddLearner { id: id(4), address, metadata }),
             LeaderRequest::Change(MembershipEdit::Promote(id(4))),
             LeaderRequest::Change(MembershipEdit::Remove(id(1), None)),
-            LeaderRequest::Change(MembershipEdit::SetVoters(vec![id(2), id(4)])),
+            LeaderRequest::Change(MembershipEdit::SetVoters(vec![id(2), id(4)], None)),
+            LeaderRequest::Change(MembershipEdit::SetVoters(vec![id(2)], Some(LogIndex(0)))),
             LeaderRequest::Transfer(None),
             LeaderRequest::Transfer(Some(id(2))),
         ] {

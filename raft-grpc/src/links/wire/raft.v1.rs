@@ -785,7 +785,7 @@ pub struct OrderRequest {
     /// With remove_member: refuse as STALE if the members have changed after this index of the log.
     #[prost(uint64, optional, tag = "9")]
     pub as_of: ::core::option::Option<u64>,
-    #[prost(oneof = "order_request::Order", tags = "3, 4, 5, 6, 8")]
+    #[prost(oneof = "order_request::Order", tags = "3, 4, 5, 6, 8, 10")]
     pub order: ::core::option::Option<order_request::Order>,
 }
 /// Nested message and enum types in `OrderRequest`.
@@ -802,6 +802,14 @@ pub mod order_request {
     pub struct SetVoters {
         #[prost(uint64, repeated, tag = "1")]
         pub nodes: ::prost::alloc::vec::Vec<u64>,
+    }
+    /// The same, but refused as STALE if the members have changed after this index of the log.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct SetVotersAsOf {
+        #[prost(uint64, repeated, tag = "1")]
+        pub nodes: ::prost::alloc::vec::Vec<u64>,
+        #[prost(uint64, tag = "2")]
+        pub index: u64,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct TransferLeadership {
@@ -823,6 +831,9 @@ pub mod order_request {
         TransferLeadership(TransferLeadership),
         #[prost(message, tag = "8")]
         SetVoters(SetVoters),
+        /// An order of its own, so that a callee which would ignore the condition refuses it as malformed.
+        #[prost(message, tag = "10")]
+        SetVotersAsOf(SetVotersAsOf),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1625,4 +1636,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 3591512596;
+pub(crate) const CHECKSUM: u32 = 3211454480;
