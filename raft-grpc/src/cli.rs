@@ -23,6 +23,7 @@ mod backup;
 mod client;
 mod command;
 mod config_file;
+mod loading;
 mod members;
 mod memory;
 mod node;
@@ -56,6 +57,9 @@ struct Options {
     /// The settings of the node
     #[arg(long, short, global = true, value_name = "FILE", default_value = "node.toml")]
     config: PathBuf,
+    /// Print the versions of this program
+    #[arg(long, short = 'V')]
+    version: bool,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -69,6 +73,9 @@ pub fn run<S: StateMachine, T: DeserializeOwned>(
     open: impl FnOnce(&T) -> Result<S, BoxError>,
     serve: impl AsyncFnOnce(RaftHandle<S>, T, Stop) -> Result<(), BoxError>,
 ) -> ExitCode {
-    let Options { config, command } = Options::parse();
+    let Options { config, version, command } = Options::parse();
+    if version {
+        return output::finish(output::print_line(&loading::describe_release::<S>()));
+    }
     command.unwrap_or_default().run(|| read_config(config), open, serve)
 }

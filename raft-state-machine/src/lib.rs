@@ -227,6 +227,14 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// again.
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError>;
 
+    /// An empty state machine, if its [`restore`](StateMachine::restore) needs no files and no
+    /// settings. The subcommands `backup verify` and `backup restore` load a backup into it, and so
+    /// refuse one with which this release could not start. A typed state machine has one.
+    #[must_use]
+    fn empty_in_memory() -> Option<Self> {
+        None
+    }
+
     /// Only for a wrapper around another state machine: pass this on. A node calls it once, before it
     /// applies an entry, and a typed state machine starts its tasks here. Otherwise they start with
     /// the first snapshot or [`AppliedEntry`] that the wrapper passes on.

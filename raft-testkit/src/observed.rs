@@ -223,6 +223,11 @@ impl<S: StateMachine> StateMachine for Observed<S> {
         Ok(Self::new(self.id, self.state.restore(snapshot)?, self.journal.clone()))
     }
 
+    /// Only the command line asks for it, and that runs no simulated node.
+    fn empty_in_memory() -> Option<Self> {
+        None
+    }
+
     fn on_node_start(&self, node: &NodeRef) {
         self.state.on_node_start(node);
     }

@@ -19,9 +19,11 @@ use super::request::{Envelope, Output, Reply, Request};
 use super::{socket, status};
 use crate::admin::{AdminFailure, AdminRequest};
 use crate::api::handle::RaftHandle;
+use crate::error::catch_panic;
 
 const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const CONNECTIONS_MAX: usize = 32;
+const CHUNK_BYTES_MAX: usize = 64 << 10;
 
 /// How long a command may take to send its request, or to take the next bytes of an answer.
 const STALL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -87,10 +89,14 @@ async fn converse<S: StateMachine>(node: &RaftHandle<S>, mut stream: UnixStream)
                 return send(&mut stream, &outcome.map_or_else(Reply::Failed, Reply::Done)).await;
             }
             _ = news.changed() => news.borrow().clone(),
-            () = sleep(SILENCE_MAX) => format!("still at work, after {} s", began.elapsed().as_secs()),
+            () = sleep(SILENCE_MAX) => still_at_work(began),
         };
         send(&mut stream, &Reply::Progress(line)).await?;
     }
+}
+
+fn still_at_work(began: Instant) -> String {
+    format!("still at work, after {} s", began.elapsed().as_secs())
 }
 
 fn parse<S: StateMachine>(node: &RaftHandle<S>, line: &[u8]) -> Result<Request, String> {
@@ -171,18 +177,91 @@ async fn send_backup<S: StateMachine>(
     node: &RaftHandle<S>,
     mut stream: UnixStream,
 ) -> io::Result<()> {
-    let (backup, permit) = match node.begin_backup().await {
-        Ok(begun) => begun,
-        Err(why) => return send(&mut stream, &Reply::Failed(why.into())).await,
-    };
-    send(&mut stream, &Reply::Backup).await?;
-    let mut stream = stream.into_std()?;
-    stream.set_nonblocking(false)?;
-    stream.set_write_timeout(Some(STALL_TIMEOUT))?;
+    let (from_writer, to_reader) = std::os::unix::net::UnixStream::pair()?;
+    from_writer.set_nonblocking(true)?;
+    let written = UnixStream::from_std(from_writer)?;
+    let writing = write_backup(node, to_reader);
+    let (outcome, ()) = tokio::try_join!(async { Ok(writing.await) }, relay(written, &mut stream))?;
+    send(&mut stream, &outcome.map_or_else(Reply::Failed, |()| Reply::Done(String::new()))).await
+}
+
+/// Sends all of `from` in chunks. A state machine may pause for any time, so progress between the
+/// chunks tells the command that the node is not frozen.
+async fn relay(mut from: UnixStream, to: &mut UnixStream) -> io::Result<()> {
+    let mut chunk = vec![0; CHUNK_BYTES_MAX];
+    let began = Instant::now();
+    loop {
+        let Ok(read) = timeout(SILENCE_MAX, from.read(&mut chunk)).await else {
+            send(to, &Reply::Progress(still_at_work(began))).await?;
+            continue;
+        };
+        let count = read?;
+        if count == 0 {
+            return Ok(());
+        }
+        send(to, &Reply::Chunk(count)).await?;
+        timeout(STALL_TIMEOUT, to.write_all(&chunk[..count])).await??;
+    }
+}
+
+/// `to` blocks in the kernel. A channel of tokio would panic if a capture wrote inside a `block_on`.
+async fn write_backup<S: StateMachine>(
+    node: &RaftHandle<S>,
+    mut to: impl io::Write + Send + 'static,
+) -> Result<(), AdminFailure> {
+    let (backup, permit) = node.begin_backup().await?;
     let write = move || {
-        let written = backup.write_to(&mut stream);
-        drop(permit); // Before the command sees the end, so that it can ask again at once.
+        let _permit = permit;
+        let written = catch_panic("its capture", || backup.write_to(&mut to));
+        let written = written.unwrap_or_else(|panic| Err(io::Error::other(panic)));
         written.inspect_err(|why| tracing::warn!("a backup was not sent whole: {why}"))
     };
-    spawn_blocking(write).await?
+    let written = spawn_blocking(write).await.unwrap_or_else(|why| Err(io::Error::other(why)));
+    written.map_err(|why| AdminFailure::Refused(format!("the node cannot write its state: {why}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft_state_machine::{AppliedEntry, Capture, RestoreError};
+
+    use super::*;
+    use crate::api::local::LocalCluster;
+
+    struct Unwritable;
+
+    impl StateMachine for Unwritable {
+        fn apply(&mut self, _: &AppliedEntry) -> Bytes {
+            Bytes::new()
+        }
+
+        fn snapshot(&self) -> Capture {
+            Capture::new(|_| Err(io::Error::other("its field `progress` is odd")))
+        }
+
+        fn restore(&self, _: &mut dyn io::Read) -> Result<Self, RestoreError> {
+            Ok(Self)
+        }
+    }
+
+    #[tokio::test]
+    async fn backup_whose_capture_fails_ends_with_that_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let be_patient = |config: &mut crate::config::NodeConfig| {
+            config.request_timeout = Duration::from_mins(1);
+            config.segment_bytes = 2 << 20;
+        };
+        let cluster = LocalCluster::start_with(directory.path(), 1, |_| Unwritable, be_patient);
+        let cluster = cluster.await.unwrap();
+        let (own, mut command) = UnixStream::pair().unwrap();
+        send_backup(&cluster.nodes()[0], own).await.unwrap();
+
+        let mut sent = Vec::new();
+        command.read_to_end(&mut sent).await.unwrap();
+        let why = "the node cannot write its state: its field `progress` is odd";
+        let last =
+            serde_json::to_string(&Reply::Failed(AdminFailure::Refused(why.into()))).unwrap();
+        assert!(sent.ends_with(format!("{last}\n").as_bytes()), "{}", sent.escape_ascii());
+        cluster.shutdown().await.unwrap();
+    }
 }

@@ -11,27 +11,23 @@ use raft_state_machine::{Capture, StateMachine};
 use raft_wal::OpenError;
 use raft_wal::inspect::Inspector;
 
-use super::client::{Answer, ask};
+use super::client::BackupStream;
 use super::exit::{self, BAD_USAGE, FAILED, Failure, REFUSED_FOR_SAFETY};
+use super::loading::{describe_time, load};
 use super::output::{list, print_progress};
 use super::progress::byte_progress_bar;
-use super::request::Request;
 use super::stop::Stop;
 use crate::api::backup::{BackupReader, restore_backup};
 use crate::api::rescue::{Backup, RescueError, rescue_backup};
 use crate::config::NodeConfig;
 
+const NOT_LOADED: &str = "only a start shows whether this program can load the state";
+
 pub(super) fn save(config: &NodeConfig, file: &Path, stop: &Stop) -> Result<String, Failure> {
     check_new_file(file)?;
-    let Answer::Backup(from) = ask(config, Request::Backup, stop)? else {
-        return Err(Failure::new(FAILED, "the node has sent no backup"));
-    };
+    let from = BackupStream::request(config, stop)?;
     copy_to_file(byte_progress_bar("saving", None).wrap_read(from), file).map_err(|why| {
-        let why = match why.kind() {
-            _ if stop.is_requested() => "interrupted".to_owned(),
-            io::ErrorKind::InvalidData => format!("{why}; the node's log may say why"),
-            _ => why.to_string(),
-        };
+        let why = if stop.is_requested() { "interrupted".to_owned() } else { why.to_string() };
         Failure::new(FAILED, format!("no backup was saved: {why}"))
     })
 }
@@ -45,15 +41,25 @@ fn copy_to_file(from: impl Read + Send + 'static, file: &Path) -> io::Result<Str
     Ok(saved)
 }
 
-pub(super) fn verify(file: &Path) -> Result<String, Failure> {
+pub(super) fn verify<S: StateMachine>(file: &Path) -> Result<String, Failure> {
     let mut from = open(file, "reading")?;
-    let bytes = io::copy(&mut from, &mut io::sink()).map_err(|why| file_failure(file, &why))?;
+    let (bytes, state) = match read_and_load::<S>(file, &mut from)? {
+        Some(Loaded { bytes, summary }) => (bytes.len() as u64, summary),
+        None => {
+            let read = io::copy(&mut from, &mut io::sink());
+            (read.map_err(|why| file_failure(file, &why))?, NOT_LOADED.to_owned())
+        }
+    };
     let verdict = if from.has_checksums() { "whole" } else { "without checksums, so not verified" };
     warn_of_loss(from.lost);
-    Ok(format!("{verdict}; {}, {bytes} bytes", describe(&from.cluster, from.position)))
+    let (what, when) = (describe(&from.cluster, from.position), describe_time(from.timestamp));
+    Ok(format!("{verdict}; {what}, {bytes} bytes\n{when}; {state}"))
 }
 
-pub(super) fn restore(config: &NodeConfig, file: &Path) -> Result<String, Failure> {
+pub(super) fn restore<S: StateMachine>(
+    config: &NodeConfig,
+    file: &Path,
+) -> Result<String, Failure> {
     let mut from = open(file, "restoring")?;
     let usage = |why: String| Err(Failure::new(BAD_USAGE, why));
     if from.cluster == config.cluster {
@@ -67,14 +73,49 @@ pub(super) fn restore(config: &NodeConfig, file: &Path) -> Result<String, Failur
         return usage("a node that joins gets its state from the leader: remove `join`".into());
     }
     warn_of_loss(from.lost);
-    restore_backup(config, from.position, from.timestamp, &mut from)
-        .map_err(|error| Failure::new(exit::code_of(&error), error))?;
-    let mut done = format!("{} is ready for {}", config.data_dir.display(), config.id);
+
+    let (position, timestamp) = (from.position, from.timestamp);
+    let (restored, state) = match read_and_load::<S>(file, &mut from)? {
+        Some(Loaded { bytes, summary }) => {
+            (restore_backup(config, position, timestamp, &mut &bytes[..]), summary)
+        }
+        None => (restore_backup(config, position, timestamp, &mut from), NOT_LOADED.to_owned()),
+    };
+    restored.map_err(|error| Failure::new(exit::code_of(&error), error))?;
+
+    let (directory, when) = (config.data_dir.display(), describe_time(timestamp));
+    let mut done = format!("{directory} is ready for {}\n{when}; {state}", config.id);
     let others = list(config.peers.keys().filter(|&&id| id != config.id));
     if !others.is_empty() {
         done += &format!("\nRestore the same file for {others} before you start any node.");
     }
     Ok(done)
+}
+
+/// A state that this program has loaded.
+struct Loaded {
+    /// Kept for a restore, because the file may be a pipe.
+    bytes: Vec<u8>,
+    summary: String,
+}
+
+/// Returns `None`, and reads nothing, unless the state is one in memory. Any other would need the
+/// program's `open`, which may change files that a running node uses.
+fn read_and_load<S: StateMachine>(
+    file: &Path,
+    from: &mut BackupReader<impl Read>,
+) -> Result<Option<Loaded>, Failure> {
+    let Some(empty) = S::empty_in_memory() else { return Ok(None) };
+    let mut bytes = Vec::new();
+    from.read_to_end(&mut bytes).map_err(|why| file_failure(file, &why))?;
+    let summary = load(&empty, &bytes).map_err(|why| {
+        let (file, when) = (file.display(), describe_time(from.timestamp));
+        let advice = "Use the release that has saved it, or an earlier backup";
+        let message =
+            format!("{file}: this program cannot load the state: {why}\n{when}. {advice}");
+        Failure::new(FAILED, message)
+    })?;
+    Ok(Some(Loaded { bytes, summary }))
 }
 
 /// Calls `open` only once the directory has shown that no node runs in it.

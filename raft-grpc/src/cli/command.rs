@@ -10,11 +10,10 @@ use raft_state_machine::StateMachine;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tracing::level_filters::LevelFilter;
 
-use super::client::{self, Answer};
 use super::exit::{BAD_USAGE, BoxError, FAILED, Failure};
 use super::request::Request;
 use super::stop::Stop;
-use super::{backup, certs, node, output};
+use super::{backup, certs, client, node, output, status};
 use crate::api::handle::RaftHandle;
 use crate::config::NodeConfig;
 
@@ -25,7 +24,7 @@ use crate::config::NodeConfig;
 /// a variant with `#[command(flatten)]` among your own subcommands. `examples/kv` shows the first.
 ///
 /// A subcommand waits for a learner or a backup as long as that takes, and shows the progress. It
-/// gives up on a node that is silent for about a minute, unless the bytes of a backup have begun.
+/// gives up on a node that is silent for about a minute.
 /// It writes a backup itself, so the file has the subcommand's path and rights, not the node's.
 #[derive(Clone, Debug)]
 pub struct Command(Action);
@@ -70,7 +69,7 @@ enum BackupAction {
         /// The file; it must not exist yet
         file: PathBuf,
     },
-    /// Check that a backup is whole
+    /// Check that a backup is whole, and that this program reads it
     Verify {
         /// The backup
         file: PathBuf,
@@ -142,18 +141,21 @@ impl Action {
                 return node::run(config, machine, serve, &signals).await;
             }
             Self::Request(request) => {
-                match client::ask(&configure()?.0, request, &listen_for_signals()?)? {
-                    Answer::Text(text) => text,
-                    Answer::Backup(_) => return Err(Failure::new(FAILED, "unexpected answer")),
+                let is_status = matches!(request, Request::Status { .. });
+                let text = client::ask(&configure()?.0, request, &listen_for_signals()?)?;
+                if is_status {
+                    output::print_line(&text)?;
+                    return status::check(&text);
                 }
+                text
             }
             Self::Backup(BackupAction::Save { file }) => {
                 backup::save(&configure()?.0, &file, &listen_for_signals()?)?
             }
             // The rest may be interrupted at any moment.
-            Self::Backup(BackupAction::Verify { file }) => backup::verify(&file)?,
+            Self::Backup(BackupAction::Verify { file }) => backup::verify::<S>(&file)?,
             Self::Backup(BackupAction::Restore { file }) => {
-                backup::restore(&configure()?.0, &file)?
+                backup::restore::<S>(&configure()?.0, &file)?
             }
             Self::Backup(BackupAction::Rescue { file, change_state }) => {
                 let (config, own) = configure()?;

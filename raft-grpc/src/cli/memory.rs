@@ -39,16 +39,20 @@ pub(super) async fn save<S: StateMachine>(
     let lost = apply_rest(&mut state, missing, &mut position, &mut timestamp).ok()?;
     let status = node.status();
     let name = format!("{}-memory-{:08x}.backup", status.raft.id, raft_env::random() as u32);
-    let places = [data_dir.with_file_name(&name), PathBuf::from(name)];
+    // The data directory comes last, because whatever has deleted the log may strike again. But under
+    // systemd or in a pod, it is often the only place that takes writes.
+    let places = [data_dir.with_file_name(&name), PathBuf::from(&name), data_dir.join(&name)];
     loop {
+        let mut failures = Vec::new();
         for file in &places {
             let (cluster, state) = (status.cluster.clone(), state.snapshot());
             let backup = Backup { cluster, position, timestamp, state, lost, replay_differs: None };
             match backup.save(file) {
                 Ok(()) => return Some(file.clone()),
-                Err(why) => tracing::error!("stays until it can save its memory: {why}"),
+                Err(why) => failures.push(why.to_string()),
             }
         }
+        tracing::error!("stays until it can save its memory: {}", failures.join("; "));
         tokio::time::timeout(PAUSE, stop.requested()).await.err()?;
     }
 }

@@ -1,7 +1,7 @@
 //! The subcommands that a running node carries out, which are also the messages on its socket.
 //!
-//! A command sends one line of JSON, an [`Envelope`]. The node sends lines of [`Reply`]: progress,
-//! and then one other. It words the answers itself, so a command of another release can show them.
+//! A command sends one line of JSON, an [`Envelope`]. The node sends lines of [`Reply`]: progress
+//! and chunks, and then one other. It words the answers itself, so a command of another release can show them.
 
 use clap::{Subcommand, ValueEnum};
 use raft_core::NodeId;
@@ -21,7 +21,7 @@ pub(super) struct Envelope {
 #[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(super) enum Request {
-    /// Show the node, its members and its problems
+    /// Show the node and its members; fails if it prints a problem
     Status {
         /// Format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
@@ -44,7 +44,9 @@ pub(super) enum Request {
     Forget,
     /// Accept this node's state for good, though its replay differs
     AcceptReplay,
+    /// Its name differs from that of release 0.3.0, whose answer has no chunks.
     #[command(skip)]
+    #[serde(rename = "backup_in_chunks")]
     Backup,
 }
 
@@ -113,6 +115,6 @@ pub(super) enum Reply {
     Progress(String),
     Done(String),
     Failed(AdminFailure),
-    /// The bytes of a backup follow, until the connection ends.
-    Backup,
+    /// So many bytes of a backup follow this line.
+    Chunk(usize),
 }

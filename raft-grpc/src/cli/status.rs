@@ -6,13 +6,26 @@ use raft_core::{NodeId, ReplicationState};
 use raft_env::reload::{Validness, roughly};
 use raft_wal::Space;
 
-use super::output::list;
+use super::exit::{FAILED, Failure};
+use super::output::{list, printable};
 use super::table::{format_table, or_dash};
 use crate::admin::AdminStatus;
 use crate::config::security::CertificateStatus;
 use crate::status::{Joining, NodeStatus};
 
 const HEAD: [&str; 5] = ["ID", "ROLE", "ADDRESS", "LOG", "CONDITION"];
+
+/// How the line of a problem begins, in every release.
+const PROBLEM: &str = "problem: ";
+
+/// Fails if this text of [`format()`] shows a problem.
+pub(super) fn check(text: &str) -> Result<(), Failure> {
+    match text.lines().filter(|line| line.starts_with(PROBLEM)).count() {
+        0 => Ok(()),
+        1 => Err(Failure::new(FAILED, "the node has a problem")),
+        count => Err(Failure::new(FAILED, format!("the node has {count} problems"))),
+    }
+}
 
 pub(super) fn format(status: &AdminStatus, certificates: Option<CertificateStatus>) -> String {
     let NodeStatus { raft, cluster, .. } = &status.node;
@@ -31,7 +44,7 @@ pub(super) fn format(status: &AdminStatus, certificates: Option<CertificateStatu
     typed::describe(status, &mut lines, &mut problems);
     let rows = Vec::from_iter(raft.membership.nodes().map(|id| row(status, id)));
     lines.push(format!("\n{}\n", format_table(&HEAD, &rows)));
-    lines.extend(problems.iter().map(|it| format!("problem: {}", printable(it))));
+    lines.extend(problems.iter().map(|it| format!("{PROBLEM}{}", printable(it))));
     lines.join("\n").trim_end().to_owned()
 }
 
@@ -105,11 +118,6 @@ fn certificate_problems(status: &CertificateStatus) -> impl Iterator<Item = Stri
     };
     let refused = "the changed files of the certificate cannot be used: the log says why";
     validity.into_iter().chain(status.files_refused.then(|| refused.into()))
-}
-
-/// Text of other nodes must not control the terminal.
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 #[cfg(feature = "typed")]

@@ -51,6 +51,16 @@ pub(crate) struct Layer {
     pub(crate) refuses: Box<CommandTest>,
     /// The command at which all nodes drop the responses that they keep for retries.
     pub(crate) drop_responses: Bytes,
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only its commands show them"))]
+    pub(crate) versions_at_start: Versions,
+}
+
+/// The versions of a typed state machine.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only its commands show them"))]
+pub(crate) struct Versions {
+    pub(crate) state: u32,
+    pub(crate) release: u32,
 }
 
 type CommandTest = dyn Fn(&[u8]) -> bool + Send + Sync;

@@ -211,6 +211,10 @@ impl<A: Replicated> StateMachine for Typed<A> {
         Ok(Self::new(contents, Arc::clone(&self.local)))
     }
 
+    fn empty_in_memory() -> Option<Self> {
+        Some(Self::default())
+    }
+
     fn on_node_start(&self, node: &NodeRef) {
         tasks::attach(node, &self.local);
     }

@@ -15,7 +15,7 @@ use super::replay::ReplayCheck;
 use super::replicated::Replicated;
 use super::{deadlines, rounds, versions};
 use crate::api::handle::StartingNode;
-use crate::common::state_link::{Layer, StateLink, offer_restored};
+use crate::common::state_link::{Layer, StateLink, Versions, offer_restored};
 
 /// Does nothing without a node, or if that has a typed state machine already, as another one inside
 /// the same wrapper.
@@ -33,6 +33,7 @@ pub(super) fn attach<A: Replicated>(node: &NodeRef, local: &Arc<Local<A>>) {
                 || versions::is_early::<A>(command, version)
         }),
         drop_responses: encode_notice(link.id, Notice::DropResponses),
+        versions_at_start: Versions { state: *local.version.borrow(), release: A::VERSION },
     });
     local.replay.get_or_init(|| ReplayCheck::begin(Arc::clone(&link)));
     if let Some(node) = running {

@@ -8,7 +8,9 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 
-use raft_grpc::Inspector;
+use raft_grpc::typed::Typed;
+use raft_grpc::{Inspector, rescue_backup};
+use recipes::scoreboard::Board;
 use serde_json::json;
 use site::Site;
 
@@ -162,7 +164,8 @@ fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
     site.spawn(1, "backup save monday").ends_with(1, "exists already");
     site.spawn(1, "backup save -").ends_with(2, "name a file");
     site.expect(1, "backup save nowhere/monday", 1, "no backup was saved");
-    site.spawn(9, "backup verify monday").ends_with(0, "whole");
+    let said = site.spawn(9, "backup verify monday").ends_with(0, "whole");
+    assert!(said.contains(" UTC; the state has version 1"), "{said}");
     let bytes = fs::read(site.path("monday")).unwrap();
     fs::write(site.path("cut"), &bytes[..bytes.len() - 1]).unwrap();
     site.spawn(1, "backup verify cut").ends_with(1, "cut: ");
@@ -177,6 +180,39 @@ fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
     site.spawn(1, "backup restore monday").ends_with(3, "not empty");
     let _node = site.start(1);
     assert_eq!(site.add(1, 0), score);
+}
+
+#[test]
+fn backup_whose_state_does_not_load_is_neither_whole_nor_restored() {
+    let site = Site::new(1);
+    let node = site.start(1);
+    site.add(1, 10);
+    drop(node);
+    let directory = Inspector::open(site.path("prod/n1")).unwrap();
+    let mut backup = rescue_backup(directory, Typed::<Board>::default()).unwrap();
+    backup.state = b"the state of another program".to_vec().into();
+    backup.save(site.path("foreign")).unwrap();
+
+    site.configure("new", 1, |_| String::new());
+    for verb in ["verify", "restore"] {
+        let command = site.spawn(1, &format!("backup {verb} foreign"));
+        let said = command.ends_with(1, "this program cannot load the state");
+        assert!(said.contains(" UTC"), "{said}");
+    }
+    assert!(!site.path("new/n1").exists());
+}
+
+#[test]
+fn version_is_printed_without_settings() {
+    Site::new(1).spawn(9, "--version").ends_with(0, "this release has version 1, on raft-grpc");
+}
+
+#[test]
+fn status_fails_if_it_prints_a_problem() {
+    let site = Site::new(3);
+    let _node = site.start(1);
+    site.expect(1, "status", 1, "problem: the cluster begins when");
+    site.expect(1, "status -o json", 0, "missing_members");
 }
 
 fn assert_restores(site: &Site, file: &str, score: u64) {
@@ -213,6 +249,49 @@ fn node_whose_directory_is_gone_saves_its_memory_and_stays() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn node_that_can_write_only_to_its_data_directory_saves_its_memory_there() {
+    use std::os::fd::AsRawFd as _;
+
+    let site = Site::new(1);
+    fs::create_dir(site.path("volume")).unwrap();
+    let volume = fs::File::open(site.path("volume")).unwrap();
+    let data_dir = format!("prod/{}", volume.as_raw_fd());
+    let settings = fs::read_to_string(site.path("n1.toml")).unwrap();
+    fs::write(site.path("n1.toml"), settings.replace("prod/n1", &data_dir)).unwrap();
+    let node = site.start(1);
+    let score = site.add(1, 10);
+
+    // Not even root can create a file in a deleted working directory, or among the descriptors of a
+    // process. The data directory is now the empty volume.
+    fs::remove_dir(site.path("home")).unwrap();
+    fs::rename(site.path("prod"), site.path("moved")).unwrap();
+    let descriptors = format!("/proc/{}/fd", std::process::id());
+    std::os::unix::fs::symlink(descriptors, site.path("prod")).unwrap();
+
+    node.wait_for_log("stays until you stop it");
+    node.signal("TERM");
+    let said = node.ends_with(4, &format!("{data_dir}/n1-memory-"));
+    let name = said.trim_end().rsplit('/').next().unwrap();
+    assert_restores(&site, &format!("volume/{name}"), score);
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn waiting_addition_names_cause_and_accepts_removal_of_its_learner() {
+    let site = Site::new(2);
+    let _nodes = [1, 2, 5].map(|id| site.start(id));
+    site.add(1, 10);
+    let mistaken = site.spawn(2, &format!("members add 4 {}", site.raft[5]));
+    mistaken.wait_for_log("n4 is not connected: ");
+    mistaken.wait_for_log("n5");
+    site.expect(1, "members remove 4", 0, "n4 is no");
+    let said = mistaken.ends_with(1, "n4 was added, but another request has removed it");
+    assert!(!said.contains("repeat it"), "{said}");
+    site.expect_members(1, &[1, 2], &[]);
+}
+
+#[test]
 #[ignore = "slow: left to the gate"]
 fn members_and_leader_change_in_cluster_with_own_certificates() {
     let site = Site::new(3);
@@ -223,7 +302,7 @@ fn members_and_leader_change_in_cluster_with_own_certificates() {
     let line = |id| said.lines().find_map(|it| it.strip_prefix(&format!("n{id}: ")));
     site.configure("prod", 3, |id| line(id).unwrap().to_owned());
     let _first = site.start(1);
-    site.expect(1, "status", 0, "the cluster begins when n2, n3 run too");
+    site.expect(1, "status", 1, "problem: the cluster begins when n2, n3 run too");
     let _others = [2, 3, 4, 5].map(|id| site.start(id));
     let score = site.add(2, 10);
 
