@@ -82,7 +82,8 @@ pub enum NotApplied {
     /// this command: it is of a newer version, or invalid. Or it is a typed command that needs a
     /// later [version](crate::guide::typed#versions) than the cluster has.
     #[error(
-        "a node does not know this command yet; upgrade all nodes first, and lift any `version_max`"
+        "a node does not know this command yet; upgrade all nodes first, and lift any `version_max`. \
+         If that is done, look for a value that only some machines read, such as a time in the local time zone"
     )]
     UnknownCommand,
     /// This node is stopping.
@@ -152,6 +153,21 @@ pub enum ReadError {
     /// This node's log files are [missing](crate::RaftHandle::missing_log).
     #[error("this node's log files were deleted, moved or replaced; use another node")]
     LogMissing,
+}
+
+impl ReadError {
+    /// The same reason for a command that was not sent, because a read before it has failed.
+    #[cfg(feature = "typed")]
+    pub(crate) const fn into_refusal(self) -> NotApplied {
+        match self {
+            Self::NoLeader => NotApplied::NoLeader,
+            Self::NotAMember => NotApplied::NotAMember,
+            Self::Busy => NotApplied::Busy,
+            Self::Timeout => NotApplied::Timeout,
+            Self::ShuttingDown => NotApplied::ShuttingDown,
+            Self::LogMissing => NotApplied::LogMissing,
+        }
+    }
 }
 
 /// A setting that breaks a rule.

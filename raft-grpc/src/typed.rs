@@ -81,7 +81,9 @@ mod subscription;
 mod tasks;
 #[doc(hidden)]
 pub mod testing;
+mod turns;
 mod versions;
+mod waiting;
 
 pub use cache::Cache;
 pub use call::{CallError, CallOptions, Called};

@@ -22,4 +22,5 @@ pub mod own_server;
 pub mod registry;
 pub mod scoreboard;
 pub mod versions;
+pub mod wait_for_seat;
 pub mod watch_holds;

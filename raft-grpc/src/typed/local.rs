@@ -13,6 +13,7 @@ use super::mailbox::Mailbox;
 use super::notice::Announcements;
 use super::replay::ReplayCheck;
 use super::replicated::Replicated;
+use super::turns::Turns;
 use crate::api::handle::HandleShared;
 use crate::version_rule::holders::HoldReason;
 
@@ -54,6 +55,7 @@ pub(super) struct NodeLocal {
     /// The members that keep the cluster below it.
     pub(super) version_holders: watch::Sender<BTreeMap<NodeId, HoldReason>>,
     pub(super) journal: Arc<Journal>,
+    pub(super) turns: Turns,
 }
 
 impl NodeLocal {
@@ -72,6 +74,7 @@ impl NodeLocal {
                 release_version: A::VERSION,
                 version_holders: watch::Sender::default(),
                 journal: Arc::clone(&local.journal),
+                turns: Turns::default(),
             })
         });
     }

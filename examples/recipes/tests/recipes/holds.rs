@@ -2,7 +2,9 @@
 
 use raft_grpc::LocalCluster;
 use raft_grpc::typed::Typed;
+use raft_testkit::{SimCluster, World};
 use recipes::holds::{Change, Command, Hall};
+use recipes::wait_for_seat::hold_when_free;
 use recipes::watch_holds::{Update, watch};
 use tokio::sync::mpsc;
 
@@ -30,4 +32,22 @@ async fn watcher_sees_holds_released_and_expired() {
     let (end, ()) = tokio::join!(watching, writing);
     assert!(end.unwrap_err().to_string().contains("shutting down"));
     cluster.shutdown().await.unwrap();
+}
+
+#[test]
+fn waiter_gets_seat_when_its_hold_expires() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, |_| Typed::<Hall>::default());
+        let outcomes = cluster.with_handle(cluster.leader().await, async |node| {
+            assert_eq!(node.call(Command::Hold { seat: 1, time: ms(500) }).await, Ok(true));
+            // `spawn` needs a future that is `Send`, as a server's handler does.
+            let wait = |time| {
+                let node = node.clone();
+                tokio::spawn(async move { hold_when_free(&node, 1, time).await.unwrap() })
+            };
+            let (impatient, patient) = tokio::join!(wait(ms(100)), wait(ms(5000)));
+            (impatient.unwrap(), patient.unwrap())
+        });
+        assert_eq!(outcomes.await, Some((false, true)));
+    });
 }
