@@ -3,6 +3,7 @@
 mod boot_tasks;
 mod cluster;
 mod connections;
+mod difference;
 mod disk;
 mod fabric;
 mod hooks;
@@ -33,6 +34,8 @@ pub use observed::Observed;
 #[doc(hidden)]
 pub use observed::PlantedFailure;
 pub use promise::{Pauses, Promise};
+#[cfg(feature = "typed")]
+pub use recording::Recorder;
 pub use recording::{Recording, UpgradeError};
 pub use reference::Boot;
 pub use slowness::Work;

@@ -4,7 +4,11 @@ mod file;
 #[cfg(feature = "typed")]
 mod meaning;
 #[cfg(feature = "typed")]
+mod recorder;
+#[cfg(feature = "typed")]
 mod typed;
+#[cfg(feature = "typed")]
+mod versions;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -12,7 +16,9 @@ use std::fmt::{self, Debug};
 use bytes::Bytes;
 use raft_grpc::{AppliedEntry, Capture, LogIndex, LogPosition, StateMachine, Term, Timestamp};
 
-use crate::reference::first_difference;
+#[cfg(feature = "typed")]
+pub use self::recorder::Recorder;
+use crate::difference::first_difference;
 
 const SNAPSHOTS: usize = 4;
 
@@ -97,6 +103,15 @@ pub enum UpgradeError {
     )]
     #[non_exhaustive]
     StopsOldNodes { difference: String },
+    /// Commands of the newer recording, from this `command` on, would pass in a cluster of the older
+    /// one's `version`. But they have these `names` of fields and variants, which that recording lacks.
+    #[error(
+        "old nodes may stop at command {command}: it passes in version {version}, but the recording of \
+         that version lacks {names:?}. If that is new, raise `VERSION`, and return it from \
+         `version_needed` for such a command. If the old release reads it, list it as known"
+    )]
+    #[non_exhaustive]
+    ForgottenVersion { command: usize, version: u32, names: Vec<String> },
 }
 
 /// How a replay compares. Each function describes a difference, or returns `None`.

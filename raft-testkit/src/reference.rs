@@ -8,6 +8,7 @@ use std::time::Duration;
 use raft_grpc::{Disk, LogPosition, NodeId, StateMachine};
 use raft_wal::sim::SimDisk;
 
+use crate::difference::first_difference;
 use crate::observed::{CommandRecord, Journal};
 
 /// One start of a node, for which a [`SimCluster`](crate::SimCluster) or
@@ -76,12 +77,4 @@ pub(crate) fn compare<S: StateMachine, T: PartialEq + Debug>(
             first_difference(&seen, &expected)
         );
     }
-}
-
-/// The first line in which the two views differ, when each item has a line.
-pub(crate) fn first_difference<T: Debug>(seen: &T, expected: &T) -> String {
-    let [seen, expected] = [seen, expected].map(|view| format!("{view:#?}"));
-    let lines = seen.lines().zip(expected.lines()).find(|(seen, expected)| seen != expected);
-    let (seen, expected) = lines.unwrap_or_default();
-    format!("the first difference: `{}` in place of `{}`", seen.trim(), expected.trim())
 }

@@ -29,7 +29,7 @@ pub(super) fn check<A: Replicated>(state: &A, read_back: ReadBack, doubt: bool) 
         if length >= LARGE_STATE_BYTES && A::READS_BACK_EXACTLY && !doubt {
             return Ok(None);
         }
-        let stored = codec.write(Vec::with_capacity(length), state, read_back)?;
+        let (stored, _) = codec.write_state(Vec::with_capacity(length), state, read_back)?;
         digest = Some(CborDigest::of(&stored));
         Ok(Some(()))
     });

@@ -2,10 +2,13 @@
 //! and nothing is read of which a part would be dropped.
 
 use std::fmt::{self, Debug};
+use std::io;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(super) use self::forms::Somes;
+use self::forms::{Form, Plain};
 use self::writers::{Buffering, Digesting, Expected};
 use super::cbor::{Nesting, has_nan, longest_token};
 use super::debug_text;
@@ -13,6 +16,9 @@ use super::digest::CborDigest;
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
 
+mod forms;
+mod noting;
+mod restoring;
 mod writers;
 
 /// A reason may quote the input, which may have a megabyte.
@@ -20,10 +26,9 @@ const REASON_CHARS_MAX: usize = 500;
 
 const AFTER_EDIT: &str = ". If you have edited the type, undo that, or see \"Upgrades\" in the guide to \
     typed state machines: a new field needs `serde(default)`, a new name `serde(rename)`, and other \
-    edits `Replicated::RENAMED` with `serde(alias)`, `REMOVED` or `CONVERTED`";
-
-const UNEQUAL: &str = "Look for `Some(None)`, `Some(())`, `Some` of a JSON null, untagged variants of one \
-    shape, and a skipped field that is no `Cache`";
+    edits `Replicated::RENAMED` with `serde(alias)`, `REMOVED` or `CONVERTED`. If you have not, a type \
+    may ask the machine for its time zone: give this node the `TZ` and the tzdata of the writer, and \
+    see \"Types\" there";
 
 const BESIDE_NAN: &str =
     ". A NaN equals nothing, so beside one the `Debug` text must stay the same";
@@ -109,36 +114,64 @@ impl Codec {
         value: &T,
         read_back: ReadBack,
     ) -> Result<Vec<u8>, FormatError> {
+        Ok(self.write_in::<Plain, T>(head, value, read_back)?.0)
+    }
+
+    /// The same for [`read_state`](Self::read_state), which also keeps a `Some` around a null.
+    pub(super) fn write_state<T: Data>(
+        self,
+        head: Vec<u8>,
+        state: &T,
+        read_back: ReadBack,
+    ) -> Result<(Vec<u8>, Somes), FormatError> {
+        self.write_in(head, state, read_back)
+    }
+
+    fn write_in<F: Form, T: Data>(
+        self,
+        head: Vec<u8>,
+        value: &T,
+        read_back: ReadBack,
+    ) -> Result<(Vec<u8>, F), FormatError> {
         let start = head.len();
-        let mut bytes = self.encode(head, value)?;
-        let back = decode_equal(value, &bytes[start..], read_back)?;
+        let (mut bytes, form) = F::encode(self, head, value)?;
+        let back = decode_equal(value, &bytes[start..], &form, read_back)?;
         let Err(change) = self.check_nothing_dropped(&back, &bytes[start..]) else {
-            return Ok(bytes);
+            return Ok((bytes, form));
         };
         if read_back == ReadBack::Exact {
             return Err(FormatError::not_read_back::<T>(format!("{}. {INEXACT}", change.reason)));
         }
+
         // A decimal writes `-0.00`, and reads that as the equal `0.00`. A reader cannot tell this
         // from a loss, so it gets the second form.
         bytes.truncate(start);
-        let bytes = self.encode(bytes, &back)?;
+        let (bytes, form) = F::encode(self, bytes, &back)?;
         drop(back);
-        let back = decode_equal(value, &bytes[start..], read_back)?;
+        let back = decode_equal(value, &bytes[start..], &form, read_back)?;
         self.check_nothing_dropped(&back, &bytes[start..]).map_err(FormatError::on_read_back)?;
-        Ok(bytes)
+        Ok((bytes, form))
     }
 
     /// Reads a value, unless a part of it would be dropped. New fields with defaults are fine.
     pub(super) fn read<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
-        let value = self.read_leniently(bytes);
+        self.read_in(bytes, &Plain)
+    }
+
+    pub(super) fn read_state<T: Data>(self, bytes: &[u8], somes: &Somes) -> Result<T, FormatError> {
+        self.read_in(bytes, somes)
+    }
+
+    fn read_in<T: Data>(self, bytes: &[u8], form: &impl Form) -> Result<T, FormatError> {
+        let value = self.read_leniently(bytes, form);
         let whole = value.and_then(|it| self.check_nothing_dropped(&it, bytes).map(|()| it));
         whole.map_err(|error| FormatError { reason: error.reason + AFTER_EDIT, ..error })
     }
 
     /// Reads a value, and ignores unknown fields.
-    fn read_leniently<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
+    fn read_leniently<T: Data>(self, bytes: &[u8], form: &impl Form) -> Result<T, FormatError> {
         Nesting::new(self.depth_max).finish(bytes).map_err(FormatError::unreadable::<T>)?;
-        decode(bytes)
+        form.decode(bytes)
     }
 
     /// Whether the bytes are one item of CBOR that is not too deep.
@@ -161,20 +194,25 @@ impl Codec {
 
     /// Appends a value to `head`, and checks only its depth.
     pub(super) fn encode<T: Data>(self, head: Vec<u8>, value: &T) -> Result<Vec<u8>, FormatError> {
+        self.encode_as::<T>(head, value)
+    }
+
+    /// The same for a wrapper around a `T`, which errors name.
+    fn encode_as<T>(self, head: Vec<u8>, value: &impl Serialize) -> Result<Vec<u8>, FormatError> {
         let mut writer = Buffering::new(head, self.depth_max);
-        serialize(value, &mut writer)?;
+        serialize::<T>(value, &mut writer)?;
         writer.finish().map_err(FormatError::unencodable::<T>)
     }
 
     /// The digest and the length of what [`encode`](Self::encode) gives, without the memory for that.
     pub(super) fn digest<T: Data>(self, value: &T) -> Result<(CborDigest, usize), FormatError> {
         let mut writer = Digesting::new(self.depth_max);
-        serialize(value, &mut writer)?;
+        serialize::<T>(value, &mut writer)?;
         writer.finish().map_err(FormatError::unencodable::<T>)
     }
 }
 
-fn serialize<T: Serialize>(value: &T, to: &mut impl std::io::Write) -> Result<(), FormatError> {
+fn serialize<T>(value: &impl Serialize, to: &mut impl io::Write) -> Result<(), FormatError> {
     ciborium::into_writer(value, to).map_err(|error| match error {
         ciborium::ser::Error::Io(why) => FormatError::unencodable::<T>(why),
         ciborium::ser::Error::Value(why) => FormatError::unencodable::<T>(why),
@@ -182,13 +220,18 @@ fn serialize<T: Serialize>(value: &T, to: &mut impl std::io::Write) -> Result<()
 }
 
 /// Decodes an encoding of `value`, which must give that value.
-fn decode_equal<T: Data>(value: &T, encoded: &[u8], read_back: ReadBack) -> Result<T, FormatError> {
-    let back = decode(encoded).map_err(FormatError::on_read_back)?;
+fn decode_equal<F: Form, T: Data>(
+    value: &T,
+    encoded: &[u8],
+    form: &F,
+    read_back: ReadBack,
+) -> Result<T, FormatError> {
+    let back = form.decode(encoded).map_err(FormatError::on_read_back)?;
     let (change, advice, note) = if !is_equal(value, &back, encoded) {
-        ("value", UNEQUAL, if has_nan(encoded) { BESIDE_NAN } else { "" })
+        ("value", F::ADVICE, if has_nan(encoded) { BESIDE_NAN } else { "" })
     } else if read_back == ReadBack::Exact
         && !debug_text::is_same(value, &back)
-        && !is_text_unstable(&back, encoded)
+        && !is_text_unstable(&back, encoded, form)
     {
         ("`Debug` text", INEXACT, "")
     } else {
@@ -200,21 +243,26 @@ fn decode_equal<T: Data>(value: &T, encoded: &[u8], read_back: ReadBack) -> Resu
 }
 
 /// Whether the text differs even between readings, as an address or a sample of a `HashSet` does.
-fn is_text_unstable<T: Data>(back: &T, encoded: &[u8]) -> bool {
+fn is_text_unstable<T: Data>(back: &T, encoded: &[u8], form: &impl Form) -> bool {
     let count = (READINGS_BYTES_MAX / encoded.len().max(1)).clamp(1, READINGS_MAX);
     // All at once, so that no two have the same address.
-    let readings = Vec::from_iter((0..count).filter_map(|_| decode::<T>(encoded).ok()));
+    let readings = Vec::from_iter((0..count).filter_map(|_| form.decode::<T>(encoded).ok()));
     readings.iter().any(|it| !debug_text::is_same(it, back))
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
+fn decode<T: DeserializeOwned>(cbor: &[u8]) -> Result<T, FormatError> {
+    decode_from(cbor, cbor).map_err(FormatError::unreadable::<T>)
+}
+
+/// Decodes an input that ends with this CBOR, or gives the reason why not.
+fn decode_from<T: DeserializeOwned>(input: impl io::Read, cbor: &[u8]) -> Result<T, String> {
     // ciborium refuses a key that is longer than its buffer.
     let mut short = [0; 128];
-    let longest = if bytes.len() <= short.len() { bytes.len() } else { longest_token(bytes) };
+    let longest = if cbor.len() <= short.len() { cbor.len() } else { longest_token(cbor) };
     let scratch = if longest <= short.len() { &mut short[..] } else { &mut vec![0; longest] };
-    ciborium::de::from_reader_with_buffer(bytes, scratch).map_err(|error| match error {
-        ciborium::de::Error::Semantic(_, why) => FormatError::unreadable::<T>(why),
-        _ => FormatError::unreadable::<T>("the bytes have another shape"),
+    ciborium::de::from_reader_with_buffer(input, scratch).map_err(|error| match error {
+        ciborium::de::Error::Semantic(_, why) => why,
+        _ => "the bytes have another shape".into(),
     })
 }
 

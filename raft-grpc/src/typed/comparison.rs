@@ -15,7 +15,7 @@ use super::digest::CborDigest;
 ///
 /// A member that is down keeps its last result. The comparison sees only what serde writes, so it
 /// notices a skipped field only once that has changed something else. It ignores the order of every
-/// map, also of an `IndexMap`. Each round adds one entry to the log, and one for each node.
+/// map, also of an `IndexMap`, and takes `Some(None)` for `None`. Each round adds one entry to the log, and one for each node.
 ///
 /// From 16 MiB of encoded state on, a comparison takes only the digest. It still reads the state
 /// back while [`unencodable`](Self::unencodable) is set, or if
@@ -36,7 +36,7 @@ pub struct Comparison {
     /// Why this node's state does not read back. While that lasts, it has no new snapshot or backup.
     /// A comparison finds that out, or for a large state the next snapshot.
     ///
-    /// Deploy a release whose types can hold the value, such as an enum in place of `Option<Option<T>>`.
+    /// Deploy a release whose types can hold the value, such as a tagged enum in place of an untagged one.
     /// It replays the log, so nothing is lost. If an earlier snapshot has the field's old form, declare
     /// the field in `Replicated::CONVERTED`. Or remove the value with a command. After either fix, call
     /// `RaftHandle::snapshot` on each node.

@@ -7,7 +7,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use raft_core::{LogIndex, NodeId};
 use raft_state_machine::{CommandId, IdRefusal, RESPONSE_BYTES_MAX};
 
-use super::codec::{Codec, FormatError, ReadBack};
+use super::codec::{Codec, FormatError, ReadBack, Somes};
 use super::digest::CborDigest;
 use super::notice::Notice;
 use super::parts::Edits;
@@ -20,6 +20,9 @@ const FORMAT_1: u8 = 0xf1;
 
 /// The same for what has a version of the state machine. Nothing has it before that version rises.
 const FORMAT_2: u8 = 0xf2;
+
+/// The same for a snapshot whose state reads back only with its [`Somes`].
+const FORMAT_3: u8 = 0xf3;
 
 // The second byte.
 const CALL: u8 = 0;
@@ -283,28 +286,47 @@ pub(super) fn encode_snapshot<A: Replicated>(
     contents: &Contents<A>,
     read_back: ReadBack,
 ) -> Result<Vec<u8>, FormatError> {
+    let version = contents.version.to_be_bytes();
     let mut head = match contents.version {
         1 => vec![FORMAT_1, SNAPSHOT],
-        version => [&[FORMAT_2, SNAPSHOT][..], &version.to_be_bytes()].concat(),
+        _ => [&[FORMAT_2, SNAPSHOT][..], &version].concat(),
     };
+    let start_of_responses = head.len();
     contents.responses.write_to(&mut head);
-    state_codec::<A>().write(head, &contents.state, read_back)
+
+    // Only the encoding shows whether the state needs the format that older releases refuse.
+    let (mut bytes, Somes(counts)) =
+        state_codec::<A>().write_state(head, &contents.state, read_back)?;
+    if !counts.is_empty() {
+        let nulls = (counts.len() as u64).to_be_bytes();
+        let head = [&[FORMAT_3, SNAPSHOT][..], &version, &nulls, &counts].concat();
+        bytes.splice(..start_of_responses, head);
+    }
+    Ok(bytes)
 }
 
 pub(super) fn decode_snapshot<A: Replicated>(bytes: &[u8]) -> Result<Contents<A>, FormatError> {
     let Contents { state, responses, version } =
         split_snapshot(bytes).ok_or_else(|| foreign_bytes::<A>(bytes))?;
     let version = check_version::<A>(version)?;
-    Ok(Contents { state: state_codec::<A>().read(state)?, responses, version })
+    let state = state_codec::<A>().read_state(state.cbor, &state.somes)?;
+    Ok(Contents { state, responses, version })
 }
 
-/// A snapshot, with its state still in CBOR.
-pub(super) fn split_snapshot(bytes: &[u8]) -> Option<Contents<&[u8]>> {
-    let (version, mut rest) = match *bytes {
-        [FORMAT_1, SNAPSHOT, ref rest @ ..] => (1, rest),
-        [FORMAT_2, SNAPSHOT, a, b, c, d, ref rest @ ..] => (u32::from_be_bytes([a, b, c, d]), rest),
-        _ => return None,
-    };
+/// A state as a snapshot has it.
+pub(super) struct StoredState<'a> {
+    pub(super) cbor: &'a [u8],
+    pub(super) somes: Somes,
+}
+
+pub(super) fn split_snapshot(bytes: &[u8]) -> Option<Contents<StoredState<'_>>> {
+    let [format @ FORMAT_1..=FORMAT_3, SNAPSHOT, ref rest @ ..] = *bytes else { return None };
+    let mut rest = rest;
+    let version = if format == FORMAT_1 { 1 } else { rest.try_get_u32().ok()? };
+    let nulls = if format == FORMAT_3 { rest.try_get_u64().ok()? } else { 0 };
+    let somes = Somes(rest.split_off(..usize::try_from(nulls).ok()?)?.to_vec());
     let responses = Responses::read_from(&mut rest)?;
-    (version > 0).then_some(Contents { state: rest, responses, version })
+
+    let state = StoredState { cbor: rest, somes };
+    (version > 0).then_some(Contents { state, responses, version })
 }

@@ -80,10 +80,11 @@ pub fn bytes(input: &[u8]) {
     check_command(&join_call(CommandId::new(LogIndex(0), 1), input));
     decode_outcome::<AnyShape>(input);
     check_snapshot(input);
-    let empty = encode_snapshot(&Contents::new(AnyShape::Unit), ReadBack::Equal)
-        .expect("a unit reads back");
-    let unit = split_snapshot(&empty).expect("it is a snapshot").state;
-    check_snapshot(&[&empty[..empty.len() - unit.len()], input].concat());
+    for state in [AnyShape::Unit, AnyShape::Maybe(Some(None))] {
+        let whole = encode_snapshot(&Contents::new(state), ReadBack::Equal).expect("it reads back");
+        let cbor = split_snapshot(&whole).expect("it is a snapshot").state.cbor;
+        check_snapshot(&[&whole[..whole.len() - cbor.len()], input].concat());
+    }
 }
 
 fn check_command(command: &[u8]) {
@@ -96,7 +97,7 @@ fn check_command(command: &[u8]) {
 
 fn check_snapshot(snapshot: &[u8]) {
     let Ok(restored) = Typed::<AnyShape>::default().restore(&mut &*snapshot) else { return };
-    let stored = split_snapshot(snapshot).expect("it was restored").state;
+    let stored = split_snapshot(snapshot).expect("it was restored").state.cbor;
     let kept = state_codec::<AnyShape>().encode(Vec::new(), &*restored).expect("it was no deeper");
     assert_eq!(find_missing(stored, &kept, Edits::default()), None);
 }

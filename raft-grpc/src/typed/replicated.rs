@@ -15,7 +15,8 @@ use serde::de::DeserializeOwned;
 ///
 /// # Values that are refused
 ///
-/// - `Some(None)`, `Some(())` and `Some(Value::Null)`, which read back as `None`. Use an enum.
+/// - In a command or a response: `Some(None)`, `Some(())` and `Some(Value::Null)`, which read back as
+///   `None`. Use an enum. The state [may have them](crate::guide::typed#some-around-a-null).
 /// - A skipped field that is not a `Cache`, unless it has its default value.
 /// - A variant of an untagged enum that reads back as another variant.
 /// - Under `flatten`, `tag` or `untagged`: `u128`, `i128`, `()`, a unit struct, or a type with a

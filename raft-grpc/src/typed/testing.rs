@@ -1,13 +1,16 @@
 //! For the upgrade test of `raft-testkit`; no part of the stable API. A comparison describes a
 //! difference, or returns `None`.
 
+mod names;
+
 use bytes::Bytes;
 use raft_core::NodeId;
 use raft_state_machine::{CommandId, NodeRef, StateMachine as _};
 
+pub use self::names::names_in;
 use super::codec::{Codec, Data, FormatError, ReadBack, is_equal};
 use super::digest::CborDigest;
-use super::format::{self, AttemptOutcome, command_codec, state_codec};
+use super::format::{self, AttemptOutcome, LoggedCommand, command_codec, state_codec};
 use super::machine::Typed;
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
@@ -40,12 +43,21 @@ pub fn raise_command<A: Replicated>() -> Option<Bytes> {
     (A::VERSION > 1).then(|| format::encode_raise(A::VERSION))
 }
 
+/// The version to which this command raises a cluster, if it is such a command.
+pub fn raised_version<A: Replicated>(command: &[u8]) -> Option<u32> {
+    match format::decode_logged::<A>(command) {
+        Ok(LoggedCommand::Raise(version)) => Some(version),
+        _ => None,
+    }
+}
+
 /// Compares two states of this release.
 pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> {
     let codec = state_codec::<A>();
     // As a snapshot has it, because one of the two may come from a snapshot.
     let encode = |state: &A| {
-        codec.write(Vec::new(), state, ReadBack::Equal).or_else(|_| codec.encode(Vec::new(), state))
+        let stored = codec.write_state(Vec::new(), state, ReadBack::Equal);
+        stored.map(|(cbor, _)| cbor).or_else(|_| codec.encode(Vec::new(), state))
     };
     let (left, right) = match (encode(first), encode(second)) {
         (Ok(left), Ok(right)) => (left, right),
@@ -62,12 +74,15 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
     Some(format!("they differ in {}", part.as_deref().unwrap_or("an order or a skipped field")))
 }
 
-/// The reason why a call has no response.
-pub fn response_loss<A: Replicated>(response: &[u8]) -> Option<String> {
+/// The response to a call.
+///
+/// # Errors
+/// The reason why the call has none.
+pub fn decode_response<A: Replicated>(response: &[u8]) -> Result<A::Response, String> {
     match format::decode_outcome::<A>(response) {
-        AttemptOutcome::Response(_) => None,
-        AttemptOutcome::Lost(why) | AttemptOutcome::Unreadable(why) => Some(why),
-        AttemptOutcome::Refused(why) => Some(why.to_string()),
+        AttemptOutcome::Response(response) => Ok(response),
+        AttemptOutcome::Lost(why) | AttemptOutcome::Unreadable(why) => Err(why),
+        AttemptOutcome::Refused(why) => Err(why.to_string()),
     }
 }
 
@@ -83,7 +98,7 @@ pub fn response_difference<A: Replicated>(recorded: &[u8], new: &[u8]) -> Option
         [Some(recorded), Some(new)] => {
             find_missing(recorded, new, codec.edits).map(|part| format!("it differs in {part}"))
         }
-        _ => response_loss::<A>(new).or_else(|| Some(UNTYPED.into())),
+        _ => decode_response::<A>(new).err().or_else(|| Some(UNTYPED.into())),
     }
 }
 
@@ -92,7 +107,9 @@ pub fn command_form_difference<A: Replicated>(recorded: &[u8]) -> Option<String>
     let Some((_, command)) = format::split_call(recorded) else {
         return format::decode_logged::<A>(recorded).err().map(|error| error.to_string());
     };
-    let difference = form_difference::<A::Command>(command_codec::<A>(), command);
+    let codec = command_codec::<A>();
+    let read = codec.read::<A::Command>(command);
+    let difference = read.and_then(|value| form_difference(codec, &value, command));
     difference.unwrap_or_else(|error| Some(error.to_string()))
 }
 
@@ -101,11 +118,19 @@ pub fn snapshot_form_difference<A: Replicated>(recorded: &[u8]) -> Option<String
     let Some(format::Contents { state, .. }) = format::split_snapshot(recorded) else {
         return Some(UNTYPED.into());
     };
-    form_difference::<A>(state_codec::<A>(), state).unwrap_or_else(|error| Some(error.to_string()))
+    let codec = state_codec::<A>();
+    let read = codec.read_state::<A>(state.cbor, &state.somes);
+    let difference = read.and_then(|value| form_difference(codec, &value, state.cbor));
+    difference.unwrap_or_else(|error| Some(error.to_string()))
 }
 
-fn form_difference<T: Data>(codec: Codec, recorded: &[u8]) -> Result<Option<String>, FormatError> {
-    let new = codec.encode(Vec::new(), &codec.read::<T>(recorded)?)?;
+/// `value` is what this release reads from `recorded`.
+fn form_difference<T: Data>(
+    codec: Codec,
+    value: &T,
+    recorded: &[u8],
+) -> Result<Option<String>, FormatError> {
+    let new = codec.encode(Vec::new(), value)?;
     let name = std::any::type_name::<T>();
     // The old release knows nothing of this release's edits.
     let added = find_missing(&new, recorded, Edits::default());

@@ -4,7 +4,7 @@
 //! A text is a bag of words: numbers, strings, and the names of types and variants. A later release may
 //! add words, reorder them and rename fields, but must keep each word.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::ops::Range;
 
@@ -36,6 +36,22 @@ pub(super) fn without(text: &str, names: &[&str]) -> String {
         }
     }
     rest
+}
+
+/// The names of types and variants, apart from the `ignored` ones, each behind the fields around it.
+pub(super) fn variant_paths(text: &str, ignored: &BTreeSet<&str>) -> Vec<String> {
+    let mut paths = Vec::new();
+    for Word { place, mut fields } in words(text) {
+        let word = &text[place];
+        // A `Some` is stored as its content, and a NaN is a number.
+        let is_name = word.starts_with(char::is_uppercase) && !matches!(word, "Some" | "NaN");
+        if is_name && !ignored.contains(word) {
+            fields.retain(|field| !field.is_empty());
+            fields.push(word);
+            paths.push(fields.join("."));
+        }
+    }
+    paths
 }
 
 struct Word<'a> {

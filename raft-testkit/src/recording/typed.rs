@@ -1,42 +1,26 @@
 //! The upgrade test of a typed state machine, which can also look into what it stores.
 
+use raft_grpc::StateMachine as _;
 use raft_grpc::typed::{Replicated, Typed, decode_call, testing};
-use raft_grpc::{CommandId, LogIndex, StateMachine as _};
 
-use super::{Comparer, Recording, UpgradeError, failed, meaning};
+use super::{Comparer, Recorder, Recording, UpgradeError, failed, meaning};
 
 /// With the feature `typed`.
 impl Recording {
     /// [`record`](Self::record) for a typed state machine. From its version 2 on, the first entry
-    /// raises the version, and the commands begin at the index 2.
+    /// raises the version, and the commands begin at the index 2. So if a command depends on an index,
+    /// such as a fencing token, take that from the response of a [`Recorder`].
     ///
     /// # Errors
     /// If there is no command, or a command, a response or the state does not read back.
     pub fn record_typed<A: Replicated>(
         commands: impl IntoIterator<Item = A::Command>,
     ) -> Result<Self, UpgradeError> {
-        let mut entries = Vec::from_iter(testing::raise_command::<A>());
-        let raises = entries.len();
+        let mut recorder = Recorder::<A>::default();
         for command in commands {
-            let before = entries.len();
-            let id = CommandId::new(LogIndex(before as u64), 0);
-            let call = testing::encode_call::<A>(id, &command);
-            entries.push(call.map_err(|why| UpgradeError::Command {
-                command: before + 1,
-                reason: why.to_string(),
-            })?);
+            recorder.call(command)?;
         }
-        if entries.len() == raises {
-            return Err(UpgradeError::Empty);
-        }
-        let mut recording = Self::record(testing::machine::<A>(), entries)?;
-        for place in raises..recording.steps.len() {
-            if let Some(reason) = testing::response_loss::<A>(&recording.steps[place].response) {
-                return Err(UpgradeError::ResponseLost { command: place + 1, reason });
-            }
-            recording.steps[place].texts = recording.texts::<A>(place + 1)?;
-        }
-        Ok(recording)
+        recorder.finish()
     }
 
     /// [`replay`](Self::replay) for a typed state machine. It compares whole states. A response may
@@ -87,7 +71,7 @@ impl Recording {
     }
 
     /// How this release reads the command with this number, and the snapshot after it.
-    fn texts<A: Replicated>(&self, command: usize) -> Result<Vec<String>, UpgradeError> {
+    pub(super) fn texts<A: Replicated>(&self, command: usize) -> Result<Vec<String>, UpgradeError> {
         let call = decode_call::<A>(&self.steps[command - 1].command)
             .map_err(|why| UpgradeError::Command { command, reason: why.to_string() })?;
         let mut texts = Vec::from_iter(call.map(|(_, call)| meaning::text_of(&call)));
@@ -99,7 +83,8 @@ impl Recording {
     }
 
     /// Checks that this release writes the recorded commands and states with the same fields and
-    /// variants. Then the two releases can run in one cluster, until something new is used.
+    /// variants. Then the two releases can run in one cluster, until something new is used:
+    /// [`check_versions`](Self::check_versions) checks that new commands wait for their version.
     ///
     /// # Errors
     /// [`UpgradeError::StopsOldNodes`], also for a removed field that the old release could do without.

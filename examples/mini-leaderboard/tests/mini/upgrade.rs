@@ -25,15 +25,22 @@ fn recordings_of_all_releases_replay() {
             panic!("this code breaks the data of {}: {why}.\n{ADVICE}", file.display());
         }
     }
+
+    let current = Recording::record_typed::<Leaderboard>(commands()).unwrap();
     if std::env::var_os("RECORD").is_some() {
         let file = directory.join(format!("{:04}.recording", files.len() + 1));
         fs::create_dir_all(&directory).unwrap();
-        Recording::record_typed::<Leaderboard>(commands()).unwrap().save(&file).unwrap();
+        current.save(&file).unwrap();
         files.push(file);
     }
+
     // Only the last release shares a cluster with this code.
     let last = files.last().unwrap_or_else(|| panic!("there is no recording.\n{ADVICE}"));
-    if let Err(why) = Recording::load(last).unwrap().check_rolling_upgrade::<Leaderboard>() {
+    let released = Recording::load(last).unwrap();
+    let same_forms = released.check_rolling_upgrade::<Leaderboard>();
+    if let Err(why) =
+        same_forms.and_then(|()| released.check_versions::<Leaderboard>(&current, &[]))
+    {
         panic!("this code cannot run beside that of {}: {why}.\n{ADVICE}", last.display());
     }
 }

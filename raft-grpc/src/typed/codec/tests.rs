@@ -17,6 +17,9 @@ macro_rules! data {
     ($($item:item)*) => { $(#[derive(Debug, PartialEq, Serialize, Deserialize)] $item)* };
 }
 
+// After the macro, which it uses.
+mod somes;
+
 fn write<T: Data>(value: &T) -> Result<Vec<u8>, FormatError> {
     CODEC.write(Vec::new(), value, ReadBack::Equal)
 }
@@ -64,9 +67,11 @@ pub(crate) fn any_value() -> impl Strategy<Value = AnyShape> {
 }
 
 /// Whether a value has none of the parts that the guide lists as refused.
-fn is_plain(value: &AnyShape) -> bool {
+fn is_plain(value: &AnyShape, is_state: bool) -> bool {
+    let is_plain = |part: &AnyShape| is_plain(part, is_state);
     match value {
-        AnyShape::Maybe(Some(None)) | AnyShape::Tagged(_) => false,
+        AnyShape::Maybe(Some(None)) => is_state,
+        AnyShape::Tagged(_) => false,
         AnyShape::Untagged(Untagged::Second(number)) => *number > 255,
         AnyShape::Maybe(Some(Some(inner))) => is_plain(inner),
         AnyShape::List(items) => items.iter().all(is_plain),
@@ -110,7 +115,20 @@ proptest! {
                 let back: AnyShape = CODEC.read(&bytes).unwrap();
                 prop_assert_eq!(format!("{back:?}"), format!("{value:?}"));
             }
-            Err(error) => prop_assert!(!is_plain(&value), "{}", error),
+            Err(error) => prop_assert!(!is_plain(&value, false), "{}", error),
+        }
+    }
+
+    #[test]
+    fn random_state_keeps_its_cbor_and_has_counts_only_if_it_needs_them(value in any_value()) {
+        match CODEC.write_state(Vec::new(), &value, ReadBack::Equal) {
+            Ok((bytes, somes)) => {
+                let back: AnyShape = CODEC.read_state(&bytes, &somes).unwrap();
+                prop_assert_eq!(format!("{back:?}"), format!("{value:?}"));
+                prop_assert_eq!(bytes, CODEC.encode(Vec::new(), &value).unwrap());
+                prop_assert_eq!(somes.0.is_empty(), write(&value).is_ok());
+            }
+            Err(error) => prop_assert!(write(&value).is_err() && !is_plain(&value, true), "{}", error),
         }
     }
 
@@ -324,6 +342,29 @@ fn declared_conversion_changes_form_but_keeps_field() {
 fn error_about_long_text_with_line_breaks_is_one_short_line() {
     let error = reread::<Before>(CODEC, &"x\n".repeat(10_000)).unwrap_err();
     assert!(error.len() < 2_000 && !error.contains('\n'), "{error}");
+}
+
+#[test]
+fn value_that_another_machine_refuses_gets_advice_on_time_zones() {
+    /// An offset from UTC that must be that of the reading machine.
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(try_from = "i8")]
+    struct Local<const ZONE: i8>(i8);
+
+    impl<const ZONE: i8> TryFrom<i8> for Local<ZONE> {
+        type Error = String;
+
+        fn try_from(offset: i8) -> Result<Self, String> {
+            if offset == ZONE { Ok(Self(offset)) } else { Err("wrong offset ".repeat(100)) }
+        }
+    }
+
+    // A node shows only the start of a reason.
+    let shown = crate::error::bounded_text(reread::<Local<0>>(CODEC, &Local::<1>(1)).unwrap_err());
+    assert!(
+        shown.contains("time zone: give this node the `TZ` and the tzdata of the writer"),
+        "{shown}"
+    );
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub(super) struct Board {
     pub(super) total: u64,
     pub(super) day: u64,
     /// `Some(None)` reads back as `None`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "lose_some")]
     pub(super) limit: Option<Option<u64>>,
     pub(super) tree: Value,
 }
@@ -164,6 +164,15 @@ impl NextCommand {
     pub(super) const fn add(amount: u64) -> Self {
         Self::Add { amount, bonus: None }
     }
+}
+
+/// Writes the bytes of a derived `Serialize`, but hides the outer `Some` from the library. That is
+/// how release 0.3.0 treats each such field.
+pub(super) fn lose_some<S: serde::Serializer>(
+    limit: &Option<Option<u64>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    limit.flatten().serialize(to)
 }
 
 fn read_some<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Option<u64>>, D::Error> {

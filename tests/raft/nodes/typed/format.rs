@@ -1,4 +1,4 @@
-//! Version 1 of the format of a typed state machine. Users' logs and snapshots have these bytes, and
+//! The format of a typed state machine. Users' logs and snapshots have these bytes, and
 //! nodes of different releases exchange the digest: **none of them ever changes.**
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,12 +86,12 @@ fn bytes(hex: &str) -> Bytes {
     (0..hex.len()).step_by(2).map(byte).collect()
 }
 
-fn apply(machine: &mut Typed<Shapes>, index: u64, command: Bytes) -> Bytes {
+fn apply<A: Replicated>(machine: &mut Typed<A>, index: u64, command: Bytes) -> Bytes {
     let position = LogPosition::new(Term(1), LogIndex(index));
     machine.apply(&AppliedEntry::new(position, Timestamp(0), command))
 }
 
-fn snapshot(machine: &Typed<Shapes>) -> Vec<u8> {
+fn snapshot<A: Replicated>(machine: &Typed<A>) -> Vec<u8> {
     let mut written = Vec::new();
     machine.snapshot().write(&mut written).unwrap();
     written
@@ -109,7 +109,8 @@ fn call_of_each_shape_keeps_its_bytes() {
 
 #[test]
 fn snapshot_and_responses_keep_their_bytes() {
-    let (mut machine, call) = (Typed::default(), encode_call::<Shapes>(ID, &Shape::Unit).unwrap());
+    let (mut machine, call) =
+        (Typed::<Shapes>::default(), encode_call::<Shapes>(ID, &Shape::Unit).unwrap());
     assert_eq!(apply(&mut machine, 7, call.clone()), bytes("03"), "ahead of the log");
     assert_eq!(apply(&mut machine, 8, call.clone()), bytes("0001"));
     assert_eq!(snapshot(&machine), bytes(SNAPSHOT));
@@ -155,6 +156,50 @@ fn raise_and_snapshot_of_version_2_keep_their_bytes() {
     let mut written = Vec::new();
     machine.snapshot().write(&mut written).unwrap();
     assert!(written.starts_with(&bytes("f203 00000002 0100 00000000000186a0")));
+}
+
+/// Wraps each value, so that a null needs a count.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Wrapping(Option<()>, Vec<Option<Option<u8>>>);
+
+impl Replicated for Wrapping {
+    type Command = Option<u8>;
+    type Response = u8;
+
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, value: Option<u8>, _: Context) -> u8 {
+        self.1.push(Some(value));
+        1
+    }
+}
+
+#[test]
+fn snapshot_has_format_3_only_with_some_around_null() {
+    let responses = SNAPSHOT.strip_prefix("f103").unwrap().split_once("a1 63616c6c").unwrap().0;
+    let raise = || bytes("f204 00000002");
+    let call = |value| encode_call::<Wrapping>(ID, &value).unwrap();
+
+    for (commands, head, state) in [
+        (vec![call(Some(5))], "f103", "82 f6 81 05"),
+        (vec![raise(), call(Some(5))], "f203 00000002", "82 f6 81 05"),
+        (vec![call(None)], "f303 00000001 0000000000000002 0001", "82 f6 81 f6"),
+        (vec![raise(), call(None)], "f303 00000002 0000000000000002 0001", "82 f6 81 f6"),
+    ] {
+        let mut machine = Typed::<Wrapping>::default();
+        for (index, command) in (8..).zip(commands) {
+            apply(&mut machine, index, command);
+        }
+        let pinned = bytes(&format!("{head} {responses} {state}"));
+        assert_eq!(snapshot(&machine), pinned);
+
+        let restore = |mut stored: &[u8]| Typed::<Wrapping>::default().restore(&mut stored);
+        let restored = restore(&pinned).unwrap();
+        assert_eq!((&*restored, snapshot(&restored)), (&*machine, pinned.to_vec()));
+        for length in 0..pinned.len() {
+            restore(&pinned[..length]).unwrap_err();
+        }
+    }
 }
 
 #[test]

@@ -16,7 +16,8 @@ use super::alarms::{assert_all_equal, wait_for_round};
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Hoard<const EXACT: bool> {
     ballast: String,
-    limit: Option<Option<u8>>,
+    #[serde(serialize_with = "super::board::lose_some")]
+    limit: Option<Option<u64>>,
 }
 
 /// Without the ballast, whose text would take most of the test's time.

@@ -1,14 +1,15 @@
 //! The upgrade test of `raft-testkit` finds the edits that lose data or split nodes.
 
 use std::assert_matches;
+use std::collections::HashMap;
 use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use raft_grpc::typed::{Context, Replicated};
-use raft_grpc::{AppliedEntry, Capture, RestoreError, StateMachine};
-use raft_testkit::{Recording, UpgradeError};
+use raft_grpc::{AppliedEntry, Capture, LogIndex, RestoreError, StateMachine};
+use raft_testkit::{Recorder, Recording, UpgradeError};
 use serde::{Deserialize, Serialize};
 
 use super::leases::{New, NewCommand, Old, OldCommand};
@@ -283,4 +284,72 @@ fn state_machine_on_bytes_with_skipped_command_or_new_effect_is_found() {
     assert_eq!(replay::<1, false>(), Ok(()));
     assert_matches!(replay::<2, false>(), Err(UpgradeError::Diverges { after: 3, .. }));
     assert_matches!(replay::<1, true>(), Err(UpgradeError::Diverges { after: 3, .. }));
+}
+
+#[test]
+fn divergence_in_hash_map_is_named_by_its_path() {
+    #[derive(Debug, PartialEq)]
+    struct Stats {
+        total: u8,
+        votes: u8,
+    }
+
+    // Each map has an order of its own.
+    let queues = |machine: &Raw<1, true>| {
+        let stats = |number| Stats { total: number, votes: machine.votes * u8::from(number == 7) };
+        HashMap::<String, Stats>::from_iter(
+            (0..30).map(|number| (format!("q{number}"), stats(number))),
+        )
+    };
+    let list = |machine: &Raw<1, true>| if machine.votes == 0 { vec![1, 2] } else { vec![2, 1] };
+    let longer = |machine: &Raw<1, true>| Vec::from_iter(0..=machine.votes);
+
+    let recording = Recording::record(Raw::<1, false>::default(), [vec![1, 1]]).unwrap();
+    for (outcome, expected) in [
+        (
+            recording.replay(Raw::default, queues),
+            r#", in `"q7"`: `votes: 0` in place of `votes: 1`"#,
+        ),
+        (recording.replay(Raw::default, list), ": `1` in place of `2`"),
+        (recording.replay(Raw::default, longer), ": `1` is missing"),
+    ] {
+        let Err(UpgradeError::Diverges { difference, .. }) = outcome else { panic!("{outcome:?}") };
+        assert_eq!(difference, format!("the first difference{expected}"));
+    }
+}
+
+#[test]
+fn recorder_gives_token_that_later_command_can_use_in_each_version() {
+    /// Takes the lock without a token, and releases it with the right one. Returns the holder's token.
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Lock<const VERSION: u32>(Option<LogIndex>);
+
+    impl<const VERSION: u32> Replicated for Lock<VERSION> {
+        type Command = Option<LogIndex>;
+        type Response = Option<LogIndex>;
+
+        const VERSION: u32 = VERSION;
+
+        fn apply(&mut self, token: Option<LogIndex>, context: Context) -> Option<LogIndex> {
+            if token == self.0 {
+                self.0 = token.xor(Some(context.position.index));
+            }
+            self.0
+        }
+    }
+
+    fn take_and_release<const VERSION: u32>() -> Option<LogIndex> {
+        let mut recorder = Recorder::<Lock<VERSION>>::default();
+        let token = recorder.call(None).unwrap();
+        assert_eq!(recorder.call(token), Ok(None));
+
+        let recording = recorder.finish().unwrap();
+        assert_eq!(recording, Recording::record_typed::<Lock<VERSION>>([None, token]).unwrap());
+        recording.replay_typed::<Lock<VERSION>>().unwrap();
+        token
+    }
+
+    assert_eq!(take_and_release::<1>(), Some(LogIndex(1)));
+    assert_eq!(take_and_release::<2>(), Some(LogIndex(2)));
+    assert_eq!(Recorder::<Lock<2>>::default().finish(), Err(UpgradeError::Empty));
 }
