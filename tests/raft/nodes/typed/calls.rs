@@ -76,14 +76,14 @@ fn call_whose_answer_is_lost_retries_with_its_id() {
 #[test]
 fn batch_whose_answers_are_lost_counts_each_command_once() {
     simulate(|| {
-        let cluster = Cluster::typed().with_config(|it| it.request_timeout = SECOND);
+        let cluster = Cluster::typed();
         let nodes = cluster.start_all_typed::<Board>();
         nodes[1].add(1000);
         world().set_link(&nodes[0].machine, &nodes[1].machine, Link::CUT);
         let commands =
             [ADD_ONE, Command::SetTree(nest(0.into(), 100)), Command::Add { amount: 10 }];
         let batch = nodes[1].spawn(async |node| node.call_all(commands).await);
-        advance_time(SECOND * 3 / 2);
+        advance_time(6 * SECOND);
         assert_eq!(nodes[2].add(100), 1111, "the first attempts have counted");
 
         world().heal();
