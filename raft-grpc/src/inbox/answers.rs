@@ -7,12 +7,46 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
+use bytes::Bytes;
+use raft_core::{LogPosition, NodeId};
 use raft_env::sim;
 use raft_env::sync::lock;
 use tokio::time::{Instant, timeout_at};
 
-use super::pending::{ProposalFailure, ProposalResult};
-use crate::error::{NotApplied, Unknown};
+use crate::error::{NotApplied, ProposeError, Unknown};
+
+/// A command that was committed and applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applied {
+    /// The position of the command's entry in the log.
+    pub position: LogPosition,
+    /// The response of [`StateMachine::apply`](crate::StateMachine::apply).
+    pub response: Bytes,
+}
+
+/// The result of a proposal.
+pub(crate) type ProposalResult = Result<Applied, ProposalFailure>;
+
+/// Why a proposal failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ProposalFailure {
+    /// The command is in no log: this node does not lead. `hint` is the node that may lead.
+    NotLeader { hint: Option<NodeId> },
+    /// This node cannot do more for the proposal.
+    Final(ProposeError),
+}
+
+impl From<NotApplied> for ProposalFailure {
+    fn from(why: NotApplied) -> Self {
+        Self::Final(why.into())
+    }
+}
+
+impl From<Unknown> for ProposalFailure {
+    fn from(why: Unknown) -> Self {
+        Self::Final(why.into())
+    }
+}
 
 /// The caller's end. Dropping it keeps the commands that are still queued out of every log.
 #[derive(Debug)]

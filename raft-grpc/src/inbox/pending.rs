@@ -5,48 +5,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft_core::{
-    Entry, Fate, LogIndex, LogPosition, NodeId, ProposalOutcome, Proposed, ReadId, ReadOutcome,
-    ReadRefused, Term,
+    Entry, Fate, LogIndex, ProposalOutcome, Proposed, ReadId, ReadOutcome, ReadRefused, Term,
 };
 use raft_env::sim;
 use tokio::sync::{mpsc, oneshot};
 
 use super::answers::AnswerSender;
+pub use super::answers::Applied;
+pub(crate) use super::answers::{ProposalFailure, ProposalResult};
 use crate::common::queue::ByteSize;
-use crate::error::{NotApplied, ProposeError, Unknown};
-
-/// A command that was committed and applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applied {
-    /// The position of the command's entry in the log.
-    pub position: LogPosition,
-    /// The response of [`StateMachine::apply`](crate::StateMachine::apply).
-    pub response: Bytes,
-}
-
-/// The result of a proposal.
-pub(crate) type ProposalResult = Result<Applied, ProposalFailure>;
-
-/// Why a proposal failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ProposalFailure {
-    /// The command is in no log: this node does not lead. `hint` is the node that may lead.
-    NotLeader { hint: Option<NodeId> },
-    /// This node cannot do more for the proposal.
-    Final(ProposeError),
-}
-
-impl From<NotApplied> for ProposalFailure {
-    fn from(why: NotApplied) -> Self {
-        Self::Final(why.into())
-    }
-}
-
-impl From<Unknown> for ProposalFailure {
-    fn from(why: Unknown) -> Self {
-        Self::Final(why.into())
-    }
-}
+use crate::error::{NotApplied, Unknown};
 
 /// A command that is not in a log yet.
 #[derive(Debug)]
