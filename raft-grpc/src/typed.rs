@@ -49,6 +49,7 @@
 //! deadlines, events, upgrades and alarms.
 
 mod alarms;
+mod attempts;
 mod budget;
 mod cache;
 mod call;
@@ -80,7 +81,9 @@ mod subscription;
 mod tasks;
 #[doc(hidden)]
 pub mod testing;
+mod turns;
 mod versions;
+mod waiting;
 
 pub use cache::Cache;
 pub use call::{CallError, CallOptions, Called};
