@@ -8,7 +8,7 @@
 //! | the answer in a round | the command |
 //! |---|---|
 //! | "I do not lead" | stays open for the next leader |
-//! | `Busy` | stays open if another command of the round has got in, and has left the queue since |
+//! | `Busy` | stays open if another command of the round has got in, or if the batch takes several rounds |
 //! | any other, or none in time | has its outcome |
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tracing::{Instrument as _, Span};
 
 use super::shedding::{ApplyProgress, Tally};
-use super::{PAUSE_MIN, Requests};
+use super::{PAUSE_MAX, PAUSE_MIN, Requests};
 use crate::common::clock::deadline_after;
 use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::inbox::answers::Answers;
@@ -67,6 +67,19 @@ fn next_sizes(batch: &[Submission], commands_max: usize) -> impl Iterator<Item =
         total += bytes;
         is_first || total <= ROUND_BYTES_MAX
     })
+}
+
+/// The most commands of a round, after one that has closed so many in that time. A queue on the way may
+/// be shorter than a round, and a round that runs out of time leaves its commands in doubt.
+fn next_round_size(closed: usize, took: Duration, timeout: Duration) -> usize {
+    let size = if took < timeout / 4 {
+        2 * closed
+    } else if took < timeout / 2 {
+        closed
+    } else {
+        closed / 2
+    };
+    size.clamp(1, ROUND_COMMANDS_MAX)
 }
 
 /// What the answers of one round mean for the commands that are still open.
@@ -141,14 +154,15 @@ impl Requests {
     /// Gives each open command its outcome. The timeout begins again after each round that has
     /// applied a command in time, so a batch may have any length.
     pub(crate) async fn propose_all(&self, batch: &mut [Submission], timeout: Duration) {
-        let begin = Instant::now();
+        // The beginning of the batch's last part, so that the latency of a long batch is that of a part.
+        let mut begin = Instant::now();
         let bytes = batch.iter().map(|submission| submission.command.len()).sum();
         let trail = trail::proposal_span(self.id, batch.len(), bytes);
         for submission in &*batch {
             facts::report(|| Fact::Proposed(submission.command.clone()));
         }
 
-        let sent = self.send_in_rounds(batch, begin, timeout).instrument(trail.clone()).await;
+        let sent = self.send_in_rounds(batch, &mut begin, timeout).instrument(trail.clone()).await;
         if let Err(why) = sent {
             for submission in batch.iter_mut().filter(|submission| submission.is_open) {
                 submission.close(Err(why.clone()));
@@ -181,11 +195,12 @@ impl Requests {
     async fn send_in_rounds(
         &self,
         mut rest: &mut [Submission],
-        mut begin: Instant,
+        begin: &mut Instant,
         timeout: Duration,
     ) -> Result<(), ProposeError> {
         let _in_flight = self.begin_request()?;
-        let mut deadline = deadline_after(begin, timeout);
+        let mut deadline = deadline_after(*begin, timeout);
+        let mut is_long = rest.len() > ROUND_COMMANDS_MAX;
         let mut commands_max = ROUND_COMMANDS_MAX;
         let mut pause = PAUSE_MIN;
         let mut redirected = None;
@@ -196,7 +211,10 @@ impl Requests {
                 Some(leader) => leader,
                 None => self.wait_for_leader(deadline).await?,
             };
-            let round = self.send_round(leader, rest, commands_max, begin, deadline).await?;
+            let round = match self.send_round(leader, rest, commands_max, *begin, deadline).await {
+                Err(NotApplied::Busy) if is_long => Round { is_busy: true, ..Round::default() },
+                round => round?,
+            };
             if open_in(rest).next().is_none() {
                 break;
             }
@@ -205,13 +223,15 @@ impl Requests {
             if round.tally.applied_bytes > 0 && now < deadline {
                 // A node that stops waits for its requests, so a long batch must not go on.
                 self.refuse_if_stopping()?;
-                begin = now;
+                commands_max = next_round_size(round.closed, now - *begin, timeout);
+                *begin = now;
                 deadline = deadline_after(now, timeout);
-                // A queue on the way may be shorter than a round.
-                commands_max = ROUND_COMMANDS_MAX.min(2 * round.closed);
+                is_long = true;
             }
 
-            if round.is_redirected {
+            if now >= deadline && round.closed > 0 {
+                return Err(NotApplied::Timeout.into());
+            } else if round.is_redirected {
                 sim::probe("a proposal meets a node that does not lead");
                 // Follows one hint at once, but no second one: if two nodes name each other, both lag.
                 let may_follow = redirected.is_none() && now < deadline;
@@ -221,7 +241,14 @@ impl Requests {
                     Box::pin(self.back_off(&mut pause, deadline)).await?;
                 }
             } else if round.is_busy && round.closed == 0 {
-                return Err(NotApplied::Busy.into());
+                // Another long batch may fill a queue with one round. A short request is shed at once.
+                if !is_long || now + pause >= deadline {
+                    return Err(NotApplied::Busy.into());
+                }
+                Box::pin(tokio::time::sleep(pause)).await;
+                pause = (pause * 2).min(PAUSE_MAX);
+                self.refuse_if_stopping()?;
+                redirected = None;
             } else if now >= deadline {
                 return Err(NotApplied::Timeout.into());
             } else {

@@ -149,6 +149,10 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
 
         while let Some(needed) = open_in(calls).map(|call| call.version_needed).max() {
             let attempts = self.attempt(calls, needed, refused_at, deadline).await;
+            // The attempt of a long batch can outlast the deadline, and a response may need a local read.
+            if attempts.len() > 1 && attempts.iter().any(|attempt| attempt.outcome.is_ok()) {
+                deadline = deadline_in(timeout);
+            }
             let mut has_response = false;
             for (call, attempt) in open_in(calls).zip(attempts) {
                 match attempt.outcome {

@@ -110,6 +110,20 @@ fn batch_longer_than_default_queues_completes() {
     });
 }
 
+/// One round fills the queue of a follower.
+#[test]
+#[ignore = "slow: left to the gate"]
+fn two_long_batches_at_once_both_complete() {
+    simulate(|| {
+        let cluster = Cluster::start_new(3);
+        let node = cluster.node(cluster.follower());
+        for batch in [(); 2].map(|()| submit(&node, (0..5000).map(|_| number_command(1)))) {
+            assert_eq!(block_on(batch).iter().find(|outcome| outcome.is_err()), None);
+        }
+        assert_eq!(cluster.wait_for_convergence(), (10_000, 10_000));
+    });
+}
+
 /// The batch is one round of two frames, and the leader changes between them.
 #[test]
 fn redirect_within_round_resends_only_commands_in_no_log() {
