@@ -8,6 +8,7 @@ use leaderboard_app_http::openapi::{Document, name_schema};
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Replacement;
 use leaderboard_app_state::log::command::{Action, SCORES_MAX};
+use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::types::{BoardId, Score};
 use serde::Deserialize;
@@ -81,7 +82,13 @@ pub(super) async fn overwrite_scores(api: Arc<Api>, request: Request) -> Result<
         season: season.as_deref().unwrap_or(ALL),
         rows: rows.iter().map(ParsedRow::to_replacement).collect(),
     };
+    let has_if_match = writing.condition != Condition::Always;
     let decided = writing.for_batch(rows.len()).propose(&api, action).await?;
+    // The record of a list with one row does not tell the row's condition from that of the request.
+    if has_if_match && decided.response.outcomes.as_slice() == [Err(Refusal::ConditionFailed)] {
+        let problem = refusal_to_problem(Refusal::ConditionFailed, &board);
+        return Err(decided.add_position_to_problem(problem));
+    }
     let refused = refused_rows(&decided, &rows, &board)?;
     let changed = rows.len() - refused.len();
     Ok(decided.respond(&ListResult { index: Some(decided.position().index.0), changed, refused }))
