@@ -78,7 +78,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (new, _task) =
         hosts[&to[2]].start_group_with(shard, GroupConfig::join(), Shard::default()).await?;
     let member = hosts[&to[0]].group::<Shard>(shard).ok_or("it runs there")?;
-    member.move_to(&to, Duration::from_mins(1)).await?;
+    member.move_to_removing(&to, &[from[0]], Duration::from_mins(1)).await?;
     hosts[&from[0]].delete_group(shard).await?;
     let count = new.query(Consistency::Linearizable, |shard| shard.count).await?;
     println!("shard 0 has moved to {}, where it counts {count}", to[2]);

@@ -28,7 +28,7 @@ use crate::version_rule::holders::HoldReason;
 /// {"add_voter": {"id": 4, "address": "10.0.0.4:7081"}}
 /// {"add_learner": {"id": 4, "address": "10.0.0.4:7081"}}
 /// {"promote": {"id": 4}}
-/// {"set_voters": {"voters": [1, 4, 5]}}
+/// {"set_voters": {"voters": [1, 4, 5], "remove": [2, 3]}}
 /// {"remove_member": {"id": 3}}
 /// {"replace_member": {"old": 3, "new": 4, "address": "10.0.0.4:7081"}}
 /// {"transfer_leadership": {"to": 2}}
@@ -74,10 +74,14 @@ pub enum AdminRequest {
         /// The learner.
         id: NodeId,
     },
-    /// See [`RaftHandle::set_voters`]. The voters that it leaves out are removed from the cluster.
+    /// See [`RaftHandle::set_voters_removing`].
     SetVoters {
         /// All voters after the change.
         voters: Vec<NodeId>,
+        /// The voters that may be removed from the cluster. Without it, [all others](RaftHandle::set_voters)
+        /// are, so a repeated request removes a voter that was promoted since the first.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        remove: Option<Vec<NodeId>>,
     },
     /// See [`RaftHandle::remove_member`].
     RemoveMember {
@@ -251,7 +255,10 @@ impl<S: StateMachine> RaftHandle<S> {
                 self.add_member(id, &address, timeout).await?;
             }
             AdminRequest::Promote { id } => self.promote(id, timeout).await?,
-            AdminRequest::SetVoters { voters } => self.set_voters(&voters, timeout).await?,
+            AdminRequest::SetVoters { voters, remove } => match remove {
+                Some(remove) => self.set_voters_removing(&voters, &remove, timeout).await?,
+                None => self.set_voters(&voters, timeout).await?,
+            },
             AdminRequest::RemoveMember { id } => self.remove_member(id, timeout).await?,
             AdminRequest::ReplaceMember { old, new, address } => {
                 self.replace_member(old, new, &address, timeout).await?;

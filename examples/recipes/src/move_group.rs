@@ -12,8 +12,9 @@ pub async fn on_each_new_host<S: StateMachine + Default>(
 pub async fn then_on_one_member<S: StateMachine>(
     shard: &RaftHandle<S>,
     voters: &[NodeId],
+    old_hosts: &[NodeId],
 ) -> Result<(), Box<dyn Error>> {
-    Ok(shard.move_to(voters, Duration::from_mins(1)).await?)
+    Ok(shard.move_to_removing(voters, old_hosts, Duration::from_mins(1)).await?)
 }
 
 pub async fn then_on_each_old_host(host: &Host) -> Result<(), Box<dyn Error>> {

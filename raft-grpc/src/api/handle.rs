@@ -287,9 +287,9 @@ impl<S: StateMachine> RaftHandle<S> {
     /// commands may come in between. A command that a full queue or a former leader has refused is
     /// sent again, and may then follow later ones.
     ///
-    /// A batch may have any length: a long one goes in parts, and each part has
-    /// [`NodeConfig::request_timeout`]. If a part runs out of time, or finds no room at all, the rest
-    /// is not applied. If the future is dropped, any of the commands may be applied.
+    /// A batch may have any length: a long one goes in parts of up to 4,096 commands or 4 MiB, and each
+    /// part has [`NodeConfig::request_timeout`], also to wait for room. If a part runs out of time, the
+    /// rest is not applied. If the future is dropped, any of the commands may be applied.
     pub async fn propose_all(
         &self,
         commands: impl IntoIterator<Item = Bytes>,
@@ -566,10 +566,12 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Changes the membership by joint consensus: makes exactly these members the voters, in one
     /// change, for instance to replace all machines at once, after their successors were added.
     /// Removes the other voters; other learners stay. Waits until the new voters have caught up.
-    /// Works on any node and is safe to repeat, as [`add_member`](Self::add_member) is.
+    /// Works on any node.
     ///
     /// It removes only nodes that were voters when the call began. If it would remove another one,
-    /// it fails with [`PromotedMeanwhile`](OrderError::PromotedMeanwhile).
+    /// it fails with [`PromotedMeanwhile`](OrderError::PromotedMeanwhile). So **a repeated call
+    /// removes a voter that another operator has promoted since the first**.
+    /// [`set_voters_removing`](Self::set_voters_removing) does not.
     ///
     /// # Errors
     /// See [`OrderError`]. The members are then as before, unless the error
@@ -581,10 +583,30 @@ impl<S: StateMachine> RaftHandle<S> {
         self.set_voters_since(&before, voters, deadline).await
     }
 
+    /// [Sets the voters](Self::set_voters), and removes no others than those in `remove`. So it is
+    /// safe to repeat, as [`add_member`](Self::add_member) is, also while other operators promote nodes.
+    ///
+    /// # Errors
+    /// [`UnnamedRemoval`](OrderError::UnnamedRemoval) if a voter is in neither list, and those of
+    /// [`set_voters`](Self::set_voters).
+    pub async fn set_voters_removing(
+        &self,
+        voters: &[NodeId],
+        remove: &[NodeId],
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        let deadline = deadline_in(timeout);
+        let before = self.begin_removal(voters, remove, deadline).await?;
+        self.set_voters_since(&before, voters, deadline).await
+    }
+
     /// Moves the group to these hosts: adds those that are no members yet, and makes them
     /// [the voters](Self::set_voters) when they have caught up. The new hosts must run the group,
     /// as [joining](crate::GroupConfig::join) members; afterwards the old ones may
-    /// [delete](crate::Host::delete_group) it. Safe to repeat, as [`add_member`](Self::add_member) is.
+    /// [delete](crate::Host::delete_group) it.
+    ///
+    /// **A repeated call removes a voter that another operator has promoted since the first.**
+    /// [`move_to_removing`](Self::move_to_removing) does not.
     ///
     /// # Errors
     /// See [`OrderError`]; [`LostDirectory`](OrderError::LostDirectory) if a member that is to stay
@@ -594,13 +616,36 @@ impl<S: StateMachine> RaftHandle<S> {
     pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
         let deadline = deadline_in(timeout);
         let (before, _) = self.current_members(deadline).await?;
+        self.add_hosts(voters, deadline).await?;
+        self.set_voters_since(&before, voters, deadline).await
+    }
+
+    /// [Moves the group](Self::move_to), and removes no other voters than those in `remove`. So it is
+    /// safe to repeat, as [`add_member`](Self::add_member) is, also while other operators promote nodes.
+    ///
+    /// # Errors
+    /// [`UnnamedRemoval`](OrderError::UnnamedRemoval) if a voter is in neither list, and those of
+    /// [`move_to`](Self::move_to).
+    pub async fn move_to_removing(
+        &self,
+        voters: &[NodeId],
+        remove: &[NodeId],
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        let deadline = deadline_in(timeout);
+        let before = self.begin_removal(voters, remove, deadline).await?;
+        self.add_hosts(voters, deadline).await?;
+        self.set_voters_since(&before, voters, deadline).await
+    }
+
+    async fn add_hosts(&self, voters: &[NodeId], deadline: Instant) -> Result<(), OrderError> {
         let leader = self.leader();
         // For a member, this only checks that it still has its directory.
         for &id in voters.iter().filter(|&&id| Some(id) != leader) {
             let known = self.shared.identity.book.get(id).ok_or(OrderError::UnknownAddress(id))?;
             self.add_member(id, &known.address, time_until(deadline)).await?;
         }
-        self.set_voters_since(&before, voters, deadline).await
+        Ok(())
     }
 
     /// Transfers leadership to the voter `to`, or without `to` to the eligible voter with the highest

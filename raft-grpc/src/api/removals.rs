@@ -39,6 +39,21 @@ impl<S: StateMachine> RaftHandle<S> {
         Ok((status.raft.membership.target(), status.raft.commit))
     }
 
+    /// Returns the members, for [`set_voters_since`](Self::set_voters_since), if each voter is to stay
+    /// or may be removed.
+    pub(crate) async fn begin_removal(
+        &self,
+        voters: &[NodeId],
+        remove: &[NodeId],
+        deadline: Instant,
+    ) -> Result<Membership, OrderError> {
+        let (members, _) = self.current_members(deadline).await?;
+        match members.voters().iter().find(|id| !voters.contains(id) && !remove.contains(id)) {
+            Some(&id) => Err(OrderError::UnnamedRemoval(id)),
+            None => Ok(members),
+        }
+    }
+
     /// Sets the voters, unless that removes a node that was no voter `before`.
     pub(crate) async fn set_voters_since(
         &self,

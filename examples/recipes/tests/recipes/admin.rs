@@ -62,6 +62,20 @@ fn admin_requests_add_learner_promote_it_and_set_voters() {
 }
 
 #[test]
+fn admin_request_with_remove_removes_no_other_voter() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, |_| Counter::default());
+        cluster.leader().await;
+        let keep_1 = |remove: &[u64]| json!({"set_voters": {"voters": [1], "remove": remove}});
+
+        let (status, answer) = ask(&cluster, keep_1(&[2])).await;
+        assert_eq!(status, 409);
+        assert!(answer["refused"].as_str().unwrap().starts_with("n3 is a voter"), "{answer}");
+        assert_eq!(ask(&cluster, keep_1(&[2, 3])).await, (200, json!({"done": {}})));
+    });
+}
+
+#[test]
 fn admin_status_has_comparison_only_if_typed() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 1, |_| Typed::<Board>::default());

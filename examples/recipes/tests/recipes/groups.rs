@@ -68,7 +68,9 @@ impl Operator<'_> {
         }
         self.placed.set(&[1, 2, 3, 4]);
         self.repeat(2, async |host: &Host| match host.group::<Counter>(GROUP) {
-            Some(it) => move_group::then_on_one_member(&it, &[2, 3, 4].map(n)).await.is_ok(),
+            Some(it) => {
+                move_group::then_on_one_member(&it, &[2, 3, 4].map(n), &[n(1)]).await.is_ok()
+            }
             None => false,
         })
         .await;

@@ -319,7 +319,7 @@ fn move_with_repeated_steps_and_power_cut_keeps_writes() {
         let written = hosts.call(n(1), async move |host| shard(host).propose(ADD_ONE.into()).await);
         written.await.unwrap().unwrap();
         let moved = async move |host: &raft_grpc::Host| {
-            move_group::then_on_one_member(&shard(host), &[n(2), n(3), n(4)]).await.is_ok()
+            move_group::then_on_one_member(&shard(host), &[n(2), n(3), n(4)], &[n(1)]).await.is_ok()
         };
         world.timeout(ms(world.random() % 100), hosts.call(n(2), moved)).await;
         let victim = 1 + world.random() % 4;

@@ -60,6 +60,34 @@ fn set_voters_and_move_keep_voter_that_was_promoted_meanwhile() {
 }
 
 #[test]
+fn retry_with_named_removals_keeps_voter_that_was_promoted_since_first_call() {
+    for is_move in [false, true] {
+        simulate(move || {
+            let mut cluster = cluster_with_silent_learner();
+            let replace_3 = |at: Node, voters: &[usize], timeout| {
+                let voters = Vec::from_iter(voters.iter().copied().map(id));
+                block_on(at.spawn(async move |node| match is_move {
+                    true => node.move_to_removing(&voters, &[id(3)], timeout).await,
+                    false => node.set_voters_removing(&voters, &[id(3)], timeout).await,
+                }))
+            };
+            replace_3(cluster.node(1), &[1, 2, 4], SECOND).expect_err("node 4 does not run");
+            cluster.node(3).promote(id(5)).expect("it has caught up");
+            cluster.start(4);
+
+            let retry = replace_3(cluster.node(1), &[1, 2, 4], TEST_TIMEOUT);
+            assert_eq!(retry, Err(OrderError::UnnamedRemoval(id(5))));
+            assert_voters(&cluster, &[1, 2, 3, 5]);
+
+            for _ in 0..2 {
+                assert_eq!(replace_3(cluster.node(1), &[1, 2, 4, 5], TEST_TIMEOUT), Ok(()));
+            }
+            assert_voters(&cluster, &[1, 2, 4, 5]);
+        });
+    }
+}
+
+#[test]
 fn set_voters_succeeds_after_change_that_adds_no_voter() {
     simulate(|| {
         let mut cluster = cluster_with_silent_learner();
