@@ -38,20 +38,58 @@ pub(super) fn without(text: &str, names: &[&str]) -> String {
     rest
 }
 
-/// The names of types and variants, apart from the `ignored` ones, each behind the fields around it.
+/// The names of types and variants, apart from the `ignored` ones, each behind the types, variants and
+/// fields around it: `Renew.ttl.None`.
 pub(super) fn variant_paths(text: &str, ignored: &BTreeSet<&str>) -> Vec<String> {
-    let mut paths = Vec::new();
-    for Word { place, mut fields } in words(text) {
-        let word = &text[place];
-        // A `Some` is stored as its content, and a NaN is a number.
-        let is_name = word.starts_with(char::is_uppercase) && !matches!(word, "Some" | "NaN");
-        if is_name && !ignored.contains(word) {
-            fields.retain(|field| !field.is_empty());
-            fields.push(word);
-            paths.push(fields.join("."));
+    let (mut paths, mut around) = (Vec::new(), Vec::<Brackets<'_>>::new());
+    let (mut rest, mut previous) = (text, "");
+    while let Some(first) = rest.chars().next() {
+        let token;
+        (token, rest) = rest.split_at(token_length(rest, first));
+        match (first, around.last_mut()) {
+            (' ', _) => continue,
+            ('(' | '{' | '[', _) => around.push(Brackets::new(previous, first)),
+            (')' | '}' | ']', _) => drop(around.pop()),
+            (',', Some(Brackets { position: Some(position), .. })) => *position += 1,
+            (_, Some(inner)) if inner.name.is_some() && rest.starts_with(": ") => {
+                inner.field = Some(token);
+            }
+            _ if is_variant(token) && !ignored.contains(token) => {
+                let steps = around.iter().flat_map(Brackets::steps).chain([token.to_owned()]);
+                paths.push(Vec::from_iter(steps).join("."));
+            }
+            _ => {}
         }
+        previous = token;
     }
     paths
+}
+
+/// Also true for a type. A `Some` is stored as its content, and a NaN is a number.
+fn is_variant(word: &str) -> bool {
+    word.starts_with(char::is_uppercase) && !matches!(word, "Some" | "NaN")
+}
+
+/// A pair of brackets that is open, and the place in it. The items of a collection have no place.
+struct Brackets<'a> {
+    /// The type or variant whose fields they hold.
+    name: Option<&'a str>,
+    field: Option<&'a str>,
+    /// Only in a tuple.
+    position: Option<usize>,
+}
+
+impl<'a> Brackets<'a> {
+    fn new(previous: &'a str, opening: char) -> Self {
+        let name = is_variant(previous).then_some(previous);
+        let position = (opening == '(' && previous != "Some").then_some(0);
+        Self { name, field: None, position }
+    }
+
+    fn steps(&self) -> impl Iterator<Item = String> {
+        let names = self.name.into_iter().chain(self.field).map(str::to_owned);
+        names.chain(self.position.map(|position| position.to_string()))
+    }
 }
 
 struct Word<'a> {

@@ -19,29 +19,34 @@ fn commands() -> Vec<Command> {
 #[test]
 fn recordings_of_all_releases_replay() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mini/recordings");
-    let mut files = recordings(&directory);
+    let files = recordings(&directory);
     for file in &files {
         if let Err(why) = Recording::load(file).unwrap().replay_typed::<Leaderboard>() {
             panic!("this code breaks the data of {}: {why}.\n{ADVICE}", file.display());
         }
     }
 
+    // Only the last release shares a cluster with this code, unless all nodes stop for the upgrade.
     let current = Recording::record_typed::<Leaderboard>(commands()).unwrap();
-    if std::env::var_os("RECORD").is_some() {
-        let file = directory.join(format!("{:04}.recording", files.len() + 1));
-        fs::create_dir_all(&directory).unwrap();
-        current.save(&file).unwrap();
-        files.push(file);
+    let record = std::env::var("RECORD").ok();
+    if let Some(last) = files.last()
+        && record.as_deref() != Some("stop-all")
+    {
+        let released = Recording::load(last).unwrap();
+        let same_forms = released.check_rolling_upgrade::<Leaderboard>();
+        if let Err(why) =
+            same_forms.and_then(|()| released.check_versions::<Leaderboard>(&current, &[]))
+        {
+            panic!("this code cannot run beside that of {}: {why}.\n{ADVICE}", last.display());
+        }
     }
 
-    // Only the last release shares a cluster with this code.
-    let last = files.last().unwrap_or_else(|| panic!("there is no recording.\n{ADVICE}"));
-    let released = Recording::load(last).unwrap();
-    let same_forms = released.check_rolling_upgrade::<Leaderboard>();
-    if let Err(why) =
-        same_forms.and_then(|()| released.check_versions::<Leaderboard>(&current, &[]))
-    {
-        panic!("this code cannot run beside that of {}: {why}.\n{ADVICE}", last.display());
+    // This comes last, because the checks would compare the new recording with itself.
+    if record.is_some() {
+        fs::create_dir_all(&directory).unwrap();
+        current.save(directory.join(format!("{:04}.recording", files.len() + 1))).unwrap();
+    } else {
+        assert!(!files.is_empty(), "there is no recording.\n{ADVICE}");
     }
 }
 

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use serde::de::value::Error;
 use serde::ser::{self, Serialize, Serializer};
 
-/// The path of each field and variant, such as `Enqueue.job.urgent`. Lists and the keys of maps are
-/// no part of a path.
+/// The path of each field and variant, such as `Enqueue.job.urgent`. The fields of a tuple have
+/// their positions as names: `Set.1.Off`. The items of a list or a map share one path, and a variant
+/// in a map's key is under `key`.
 ///
 /// # Errors
 /// Those of the value's `Serialize`.
@@ -26,6 +27,8 @@ struct Place<'a> {
     type_name: Name,
     /// The key of the next value of a map, if it is a field's name.
     key: Option<String>,
+    /// The position of the next field of a tuple.
+    position: usize,
     found: &'a mut BTreeSet<String>,
 }
 
@@ -38,7 +41,7 @@ enum Written {
 
 impl<'a> Place<'a> {
     const fn new(path: String, found: &'a mut BTreeSet<String>) -> Self {
-        Self { path, type_name: "", key: None, found }
+        Self { path, type_name: "", key: None, position: 0, found }
     }
 
     fn path_of(&self, name: &str) -> String {
@@ -52,6 +55,13 @@ impl<'a> Place<'a> {
 
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<Written, Error> {
         value.serialize(Place::new(self.path.clone(), self.found))
+    }
+
+    fn tuple_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<Written, Error> {
+        let path = self.path_of(&self.position.to_string());
+        self.position += 1;
+        self.found.insert(path.clone());
+        value.serialize(Place::new(path, self.found))
     }
 
     fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
@@ -191,7 +201,7 @@ impl ser::SerializeMap for Place<'_> {
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        self.key = match self.item(key)? {
+        self.key = match key.serialize(Place::new(self.path_of("key"), self.found))? {
             Written::Text(name) if is_name::<T>() => Some(name),
             _ => None,
         };
@@ -233,9 +243,9 @@ macro_rules! collections {
 
 collections! {
     SerializeSeq::serialize_element() => item
-    SerializeTuple::serialize_element() => item
-    SerializeTupleStruct::serialize_field() => item
-    SerializeTupleVariant::serialize_field() => item
+    SerializeTuple::serialize_element() => tuple_field
+    SerializeTupleStruct::serialize_field() => tuple_field
+    SerializeTupleVariant::serialize_field() => tuple_field
     SerializeStruct::serialize_field(name) => field
     SerializeStructVariant::serialize_field(name) => field
 }

@@ -17,12 +17,19 @@ data! {
         Update { job: Job },
         Clear,
         Limit { most: Option<u8> },
+        Renew { most: Option<u8> },
+        Set(Mode, Level, #[serde(default, skip_serializing_if = "std::ops::Not::not")] bool),
+        Range(Option<u8>, Option<u8>),
+        Levels(BTreeMap<Mode, Level>),
         Data(BTreeMap<String, String>),
         Flat(Flat),
         Tagged(Tagged),
         Adjacent(Adjacent),
         Untagged(Untagged),
     }
+    #[derive(Eq, PartialOrd, Ord)]
+    enum Mode { Off }
+    enum Level { Off, Low }
     struct Job {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         urgent: bool,
@@ -111,6 +118,10 @@ fn new_name_is_found_in_each_form_and_data_is_no_name() {
         { "Enqueue": { "job": job } },
         { "Update": { "job": {} } },
         { "Limit": { "most": 1 } },
+        { "Renew": { "most": null } },
+        { "Set": ["Off", "Low"] },
+        { "Range": [null, 1] },
+        { "Levels": { "Off": "Low" } },
         { "Data": { "a": "b" } },
         { "Flat": { "a": 1 } },
         { "Tagged": { "type": "start", "urgent": true } },
@@ -123,12 +134,16 @@ fn new_name_is_found_in_each_form_and_data_is_no_name() {
     for (command, expected) in [
         (json!("Clear"), &["Clear"][..]),
         (json!({ "Update": { "job": job } }), &["Update.job.urgent"]),
-        (json!({ "Limit": { "most": null } }), &["most.None"]),
+        (json!({ "Limit": { "most": null } }), &["Limit.most.None"]),
+        (json!({ "Range": [1, null] }), &["Range.1.None"]),
+        (json!({ "Set": ["Off", "Low", true] }), &["Set.2"]),
+        (json!({ "Set": ["Off", "Off"] }), &["Set.1.Off"]),
+        (json!({ "Levels": { "Off": "Off" } }), &["Levels.Off"]),
         (json!({ "Flat": job }), &["Flat.urgent"]),
-        (json!({ "Tagged": { "type": "pause" } }), &["Pause", "Tagged.pause"]),
+        (json!({ "Tagged": { "type": "pause" } }), &["Tagged.0.Pause", "Tagged.pause"]),
         (json!({ "Tagged": { "type": "stop", "urgent": true } }), &["Tagged.stop.urgent"]),
         (json!({ "Adjacent": { "type": "Stop", "job": job } }), &["Adjacent.Stop.job.urgent"]),
-        (json!({ "Untagged": "ann" }), &["Name"]),
+        (json!({ "Untagged": "ann" }), &["Untagged.0.Name"]),
         (json!({ "Limit": { "most": 2 } }), &[]),
         (json!({ "Data": { "Other": "Text" } }), &[]),
         (json!({ "Flat": { "other": 2 } }), &[]),
