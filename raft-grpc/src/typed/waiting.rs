@@ -20,19 +20,22 @@ impl<A: Emits> RaftHandle<Typed<A>> {
     /// Waits until `is_ready` holds for this node's state, and then [calls](Self::call) the command.
     /// Returns `None` if `wait` ends first: then nothing was sent.
     ///
-    /// It looks at the state at once, and again after each event [under](super::Subscription::under)
-    /// `topic`. So each change that can make `is_ready` true must emit such an event. The waiters of
-    /// one topic at one node call one at a time, and each sees the effect of the previous call.
+    /// The waiters of one topic at one node take turns, and each sees the effect of the previous call.
+    /// A waiter looks at the state in its first turn, and again after each event
+    /// [under](super::Subscription::under) `topic`. So each change that can make `is_ready` true must
+    /// emit such an event. A short `wait` can end before the first turn, although the condition holds.
     ///
     /// **`apply` must check the condition again**, because a waiter at another node may be quicker.
     /// Refuse the command with a response then, and wait again. Waiters are served in no fixed order.
     ///
     /// The end of `wait` never cuts a call off. If the future is dropped instead, the command may
-    /// take effect without a caller, and the other waiters go on.
+    /// take effect without a caller, and the other waiters go on. So **let a claim expire**.
     ///
     /// # Errors
     /// Those of [`call`](Self::call). [`CallError::NotApplied`] also if this node stops, is removed,
-    /// or loses touch with the leader during the wait.
+    /// loses touch with the leader during the wait, or knows no leader at its end. A learner never
+    /// forgets its leader, so it notices that it is cut off only in a wait of more than three
+    /// [request timeouts](crate::NodeConfig::request_timeout).
     #[doc(alias("long poll", "blocking call", "thundering herd"))]
     pub async fn call_when(
         &self,
@@ -46,7 +49,9 @@ impl<A: Emits> RaftHandle<Typed<A>> {
         let waiter = turns.join(topic);
 
         loop {
-            let Ok(turn) = timeout_at(end, waiter.take_turn()).await else { return Ok(None) };
+            let Ok(turn) = timeout_at(end, waiter.take_turn()).await else {
+                return self.end_wait();
+            };
 
             // A follower gets a response before it applies the command. Until then, its state still
             // shows what the previous waiter has taken.
@@ -61,11 +66,19 @@ impl<A: Emits> RaftHandle<Typed<A>> {
             drop(turn);
 
             let Ok(event) = timeout_at(end, events.under(topic).recv()).await else {
-                return Ok(None);
+                return self.end_wait();
             };
             if let Some(why) = event.err().and_then(refusal_after_end) {
                 return Err(CallError::NotApplied(why));
             }
+        }
+    }
+
+    /// A short wait ends before its subscription can notice that this node is cut off.
+    fn end_wait(&self) -> Result<Option<A::Response>, CallError> {
+        match self.leader() {
+            Some(_) => Ok(None),
+            None => Err(CallError::NotApplied(NotApplied::NoLeader)),
         }
     }
 }

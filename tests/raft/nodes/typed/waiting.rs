@@ -186,3 +186,17 @@ fn wait_ends_with_reason_at_node_that_stops_or_is_cut_off() {
         assert_eq!(block_on(at_stopping), Err(CallError::NotApplied(NotApplied::ShuttingDown)));
     });
 }
+
+#[test]
+fn short_wait_at_cut_off_voter_ends_with_no_leader() {
+    simulate(|| {
+        let cluster = Cluster::typed();
+        let [_leader, _second, third] = cluster.start_all_typed::<Queues>();
+        let wait = || third.run(async |node| claim(&node, MAIL, SECOND).await);
+        assert_eq!(wait(), Ok(None));
+
+        cluster.isolate(3);
+        advance_time(5 * SECOND);
+        assert_eq!(wait(), Err(CallError::NotApplied(NotApplied::NoLeader)));
+    });
+}
