@@ -6,8 +6,8 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use indicatif::ProgressBarIter;
-use raft_core::LogPosition;
-use raft_state_machine::{Capture, StateMachine};
+use raft_core::{LogPosition, Timestamp};
+use raft_state_machine::{Capture, RestoreError, StateMachine};
 use raft_wal::OpenError;
 use raft_wal::inspect::Inspector;
 
@@ -43,17 +43,47 @@ fn copy_to_file(from: impl Read + Send + 'static, file: &Path) -> io::Result<Str
 
 pub(super) fn verify<S: StateMachine>(file: &Path) -> Result<String, Failure> {
     let mut from = open(file, "reading")?;
-    let (bytes, state) = match read_and_load::<S>(file, &mut from)? {
-        Some(Loaded { bytes, summary }) => (bytes.len() as u64, summary),
-        None => {
-            let read = io::copy(&mut from, &mut io::sink());
-            (read.map_err(|why| file_failure(file, &why))?, NOT_LOADED.to_owned())
-        }
-    };
+    let mut counted = Counted { from: &mut from, bytes: 0, damage: None };
+    let loaded = S::empty_in_memory().map(|empty| load(&empty, &mut counted));
+
+    // The checksum is at the end. Damage comes first, because it may be why the state does not load.
+    let bytes = counted.finish().map_err(|why| file_failure(file, &why))?;
+    let summary = loaded.transpose().map_err(|why| load_failure(file, from.timestamp, &why))?;
+    let state = summary.as_deref().unwrap_or(NOT_LOADED);
+
     let verdict = if from.has_checksums() { "whole" } else { "without checksums, so not verified" };
     warn_of_loss(from.lost);
     let (what, when) = (describe(&from.cluster, from.position), describe_time(from.timestamp));
     Ok(format!("{verdict}; {what}, {bytes} bytes\n{when}; {state}"))
+}
+
+/// Keeps the file's first error, which a state machine may hide or report as its own.
+struct Counted<R> {
+    from: R,
+    bytes: u64,
+    damage: Option<io::Error>,
+}
+
+impl<R: Read> Counted<R> {
+    /// Reads the rest, and returns the whole length.
+    fn finish(mut self) -> io::Result<u64> {
+        match self.damage {
+            Some(why) => Err(why),
+            None => Ok(self.bytes + io::copy(&mut self.from, &mut io::sink())?),
+        }
+    }
+}
+
+impl<R: Read> Read for Counted<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(buffer);
+        match &read {
+            Ok(length) => self.bytes += *length as u64,
+            Err(why) if why.kind() == io::ErrorKind::Interrupted => {}
+            Err(why) => _ = self.damage.get_or_insert(io::Error::new(why.kind(), why.to_string())),
+        }
+        read
+    }
 }
 
 pub(super) fn restore<S: StateMachine>(
@@ -108,14 +138,16 @@ fn read_and_load<S: StateMachine>(
     let Some(empty) = S::empty_in_memory() else { return Ok(None) };
     let mut bytes = Vec::new();
     from.read_to_end(&mut bytes).map_err(|why| file_failure(file, &why))?;
-    let summary = load(&empty, &bytes).map_err(|why| {
-        let (file, when) = (file.display(), describe_time(from.timestamp));
-        let advice = "Use the release that has saved it, or an earlier backup";
-        let message =
-            format!("{file}: this program cannot load the state: {why}\n{when}. {advice}");
-        Failure::new(FAILED, message)
-    })?;
+    let loaded = load(&empty, &mut &bytes[..]);
+    let summary = loaded.map_err(|why| load_failure(file, from.timestamp, &why))?;
     Ok(Some(Loaded { bytes, summary }))
+}
+
+fn load_failure(file: &Path, timestamp: Timestamp, why: &RestoreError) -> Failure {
+    let (file, when) = (file.display(), describe_time(timestamp));
+    let advice = "Use the release that has saved it, or an earlier backup";
+    let message = format!("{file}: this program cannot load the state: {why}\n{when}. {advice}");
+    Failure::new(FAILED, message)
 }
 
 /// Calls `open` only once the directory has shown that no node runs in it.

@@ -1,5 +1,6 @@
 //! What a command learns from a state machine in memory, without a node and without settings.
 
+use std::io::Read;
 use std::time::Duration;
 
 use raft_core::{NodeId, Timestamp};
@@ -9,8 +10,11 @@ use crate::common::state_link::{StateLink, Versions};
 use crate::error::catch_panic;
 
 /// Loads a snapshot as a start would, and describes the outcome.
-pub(super) fn load<S: StateMachine>(empty: &S, mut state: &[u8]) -> Result<String, RestoreError> {
-    let loaded = catch_panic("restore", || empty.restore(&mut state))??;
+pub(super) fn load<S: StateMachine>(
+    empty: &S,
+    state: &mut dyn Read,
+) -> Result<String, RestoreError> {
+    let loaded = catch_panic("restore", || empty.restore(state))??;
     Ok(match versions_of(&loaded) {
         Some(Versions { state, release }) => {
             format!("the state has version {state}, and this release, with {release}, loads it")

@@ -17,13 +17,13 @@ use crate::common::missing_log::MissingLog;
 /// The pause after a failure to save.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Tries until it succeeds, or the stop is requested. Returns the file.
+/// Tries until it succeeds, or the stop is requested. Returns the files, which are equal.
 pub(super) async fn save<S: StateMachine>(
     node: &RaftHandle<S>,
     missing: &MissingLog,
     data_dir: &Path,
     stop: &Stop,
-) -> Option<PathBuf> {
+) -> Option<Vec<PathBuf>> {
     // The node may have stopped without a slow state machine, whose position then still moves.
     let mut applied = node.watch_applied();
     tokio::select! {
@@ -39,18 +39,23 @@ pub(super) async fn save<S: StateMachine>(
     let lost = apply_rest(&mut state, missing, &mut position, &mut timestamp).ok()?;
     let status = node.status();
     let name = format!("{}-memory-{:08x}.backup", status.raft.id, raft_env::random() as u32);
-    // The data directory comes last, because whatever has deleted the log may strike again. But under
-    // systemd or in a pod, it is often the only place that takes writes.
-    let places = [data_dir.with_file_name(&name), PathBuf::from(&name), data_dir.join(&name)];
+    // Whatever has deleted the log may strike the data directory again. But the other places may
+    // vanish with a container, or take no writes. So each group gets a copy, in its first good place.
+    let outside = [data_dir.with_file_name(&name), PathBuf::from(&name)];
+    let inside = [data_dir.join(&name)];
     loop {
         let mut failures = Vec::new();
-        for file in &places {
+        let mut save_to = |file: &Path| {
             let (cluster, state) = (status.cluster.clone(), state.snapshot());
             let backup = Backup { cluster, position, timestamp, state, lost, replay_differs: None };
-            match backup.save(file) {
-                Ok(()) => return Some(file.clone()),
-                Err(why) => failures.push(why.to_string()),
-            }
+            backup.save(file).map_err(|why| failures.push(why.to_string())).is_ok()
+        };
+        let mut saved = Vec::new();
+        for group in [&outside[..], &inside] {
+            saved.extend(group.iter().find(|file| save_to(file)).cloned());
+        }
+        if !saved.is_empty() {
+            return Some(saved);
         }
         tracing::error!("stays until it can save its memory: {}", failures.join("; "));
         tokio::time::timeout(PAUSE, stop.requested()).await.err()?;

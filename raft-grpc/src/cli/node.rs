@@ -9,6 +9,7 @@ use raft_state_machine::StateMachine;
 use tokio::time::timeout;
 
 use super::exit::{self, BAD_USAGE, BoxError, FAILED, Failure};
+use super::output::list;
 use super::stop::Stop;
 use super::{answer, memory, socket};
 use crate::api::handle::RaftHandle;
@@ -62,7 +63,11 @@ pub(super) async fn run<S: StateMachine>(
         let mut failure = Failure::new(exit::code_of_fatal(&fatal), fatal);
         if let Some(missing) = node.missing_log() {
             let saved = match memory::save(&node, missing, &data_dir, signals).await {
-                Some(file) => format!("The node's memory is saved in {}", file.display()),
+                Some(files) => format!(
+                    "The node's memory is saved. Move one copy off this machine, or out of this \
+                     container: {}",
+                    list(files.iter().map(|file| file.display()))
+                ),
                 None => "The node's memory could not be saved".to_owned(),
             };
             // A supervisor would start the node on an empty directory, where it may begin an empty

@@ -35,10 +35,12 @@ const ANNOUNCEMENTS_MAX: usize = 1024;
 /// A node that cannot read a command or a snapshot stops, and logs the type and the field. Its callers
 /// see only a shutdown.
 ///
-/// A [wrapper](crate::guide::typed#wrappers) must forward three methods. Without `on_node_start`,
+/// A [wrapper](crate::guide::typed#wrappers) must forward four methods. Without `on_node_start`,
 /// the node finds the `Typed` only when it restores a snapshot or applies a command. Until then, as
 /// in a new cluster, it refuses no command that is too early for the cluster's version, and only
 /// `knows` checks the bytes.
+///
+/// Without `empty_in_memory`, the subcommands `backup verify` and `backup restore` don't load the state.
 ///
 /// Without `knows` and `why_unknown`, the node refuses every proposal that `Typed` cannot read,
 /// also a command of the wrapper's own. At such a command in its log, it stops with a panic in

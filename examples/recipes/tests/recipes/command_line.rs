@@ -12,7 +12,7 @@ use raft_grpc::typed::Typed;
 use raft_grpc::{Inspector, rescue_backup};
 use recipes::scoreboard::Board;
 use serde_json::json;
-use site::Site;
+use site::{Site, eventually};
 
 const UNKNOWN: &str = "may have taken effect";
 
@@ -168,7 +168,8 @@ fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
     assert!(said.contains(" UTC; the state has version 1"), "{said}");
     let bytes = fs::read(site.path("monday")).unwrap();
     fs::write(site.path("cut"), &bytes[..bytes.len() - 1]).unwrap();
-    site.spawn(1, "backup verify cut").ends_with(1, "cut: ");
+    let said = site.spawn(1, "backup verify cut").ends_with(1, "cut: ");
+    assert!(!said.contains("cannot load"), "the file is to blame, not the release: {said}");
     site.spawn(1, "backup restore monday").ends_with(2, "another name");
 
     drop(node);
@@ -249,6 +250,29 @@ fn node_whose_directory_is_gone_saves_its_memory_and_stays() {
 }
 
 #[test]
+fn node_whose_directory_is_emptied_saves_its_memory_there_too() {
+    let site = Site::new(1);
+    fs::create_dir(site.path("prod")).unwrap();
+    // A link changes the whole content at once.
+    let mount = |volume| {
+        fs::create_dir(site.path(volume)).unwrap();
+        std::os::unix::fs::symlink(site.path(volume), site.path("link")).unwrap();
+        fs::rename(site.path("link"), site.path("prod/n1")).unwrap();
+    };
+    mount("full");
+    let node = site.start(1);
+    let score = site.add(1, 10);
+
+    mount("empty");
+    node.wait_for_log("Move one copy off this machine");
+    node.signal("TERM");
+    let said = node.ends_with(4, "prod/n1/n1-memory-");
+    let name = said.trim_end().rsplit('/').next().unwrap();
+    assert!(site.path(&format!("prod/{name}")).exists(), "{said}");
+    assert_restores(&site, &format!("empty/{name}"), score);
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn node_that_can_write_only_to_its_data_directory_saves_its_memory_there() {
     use std::os::fd::AsRawFd as _;
@@ -282,11 +306,13 @@ fn waiting_addition_names_cause_and_accepts_removal_of_its_learner() {
     let site = Site::new(2);
     let _nodes = [1, 2, 5].map(|id| site.start(id));
     site.add(1, 10);
-    let mistaken = site.spawn(2, &format!("members add 4 {}", site.raft[5]));
-    mistaken.wait_for_log("n4 is not connected: ");
-    mistaken.wait_for_log("n5");
-    site.expect(1, "members remove 4", 0, "n4 is no");
-    let said = mistaken.ends_with(1, "n4 was added, but another request has removed it");
+    let add = format!("members add 4 {}", site.raft[5]);
+    // On a busy machine, an election or a late answer of the leader may end the command at any time.
+    let said = eventually(|| {
+        let mistaken = site.spawn_until(2, &add, &["n4 is not connected: ", "n5"]);
+        site.expect(1, "members remove 4", 0, "n4 is no");
+        mistaken.outcome(1, "n4 was added, but another request has removed it")
+    });
     assert!(!said.contains("repeat it"), "{said}");
     site.expect_members(1, &[1, 2], &[]);
 }
@@ -352,8 +378,7 @@ fn addition_waits_for_its_node_and_says_when_its_outcome_is_unknown() {
 
     let node = site.start(1);
     site.expect(1, "ready", 0, "");
-    let patient = site.spawn(1, &add);
-    patient.wait_for_log("n2 has not caught up yet");
+    let _patient = site.spawn_until(1, &add, &["n2 has not caught up yet"]);
     let _new = site.start(2);
     site.expect_members(1, &[1, 2], &[3]);
 

@@ -42,10 +42,16 @@ impl Process {
     }
 
     /// Waits for its end, and returns all that it has printed.
-    pub(super) fn ends_with(mut self, code: i32, words: &str) -> String {
-        let (ended, said) = self.wait();
-        assert!(ended == Some(code) && said.contains(words), "{ended:?}: {said}");
-        said
+    pub(super) fn ends_with(self, code: i32, words: &str) -> String {
+        self.outcome(code, words).unwrap_or_else(|other| panic!("{other}"))
+    }
+
+    /// The same, but another end is an error.
+    pub(super) fn outcome(mut self, code: i32, words: &str) -> Result<String, String> {
+        match self.wait() {
+            (Some(ended), said) if ended == code && said.contains(words) => Ok(said),
+            (ended, said) => Err(format!("{ended:?}: {said}")),
+        }
     }
 
     fn wait(&mut self) -> (Option<i32>, String) {
@@ -124,10 +130,23 @@ impl Site {
 
     /// Repeats a command until it ends in this way: a busy machine may cause an election at any time.
     pub(super) fn expect(&self, id: usize, words: &str, code: i32, says: &str) -> String {
-        eventually(|| match self.spawn(id, words).wait() {
-            (Some(ended), said) if ended == code && said.contains(says) => Ok(said),
-            other => Err(format!("{words}: {other:?}")),
+        eventually(|| {
+            self.spawn(id, words).outcome(code, says).map_err(|other| format!("{words}: {other}"))
         })
+    }
+
+    /// Returns a command that has said all this, and still runs. Starts it again if it ends before.
+    pub(super) fn spawn_until(&self, id: usize, words: &str, says: &[&str]) -> Process {
+        let mut command = self.spawn(id, words);
+        eventually(|| {
+            let has_ended = command.child.try_wait().unwrap().is_some();
+            let said = fs::read_to_string(&command.log).unwrap();
+            if has_ended {
+                command = self.spawn(id, words);
+            }
+            (!has_ended && says.iter().all(|part| said.contains(part))).ok_or(said)
+        });
+        command
     }
 
     pub(super) fn expect_members(&self, id: usize, voters: &[u64], learners: &[u64]) {
