@@ -562,12 +562,14 @@ mod tests {
         for route in ROUTES {
             let allows = |scope| route.scopes.is_none_or(|it| it.contains(scope));
             if matches!(route.kind, Kind::Read | Kind::Stream) {
-                assert!(route.method.is_safe() || route.scopes == TOP.scopes, "{route:?}");
+                let has_reading_scopes = [TOP.scopes, REVIEW.scopes].contains(&route.scopes);
+                assert!(route.method.is_safe() || has_reading_scopes, "{route:?}");
                 continue;
             }
-            let submits = [&ADD_VOTE, &SUBMIT_SCORES, &IMPORT, &SET_DISPLAY_NAME]
-                .iter()
-                .any(|it| it.pattern == route.pattern);
+            let submits =
+                [&ADD_VOTE, &SUBMIT_SCORES, &IMPORT, &SET_DISPLAY_NAME, &SET_DISPLAY_NAMES]
+                    .iter()
+                    .any(|it| it.pattern == route.pattern);
             assert!(!allows(Read) && !allows(Scope::Backup), "{route:?}");
             assert_eq!(allows(Submit), submits, "{route:?}");
         }
