@@ -127,7 +127,8 @@
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string, name_locked?: boolean, staff_changed_ms?: number, etag?: string }} Profile
+ *   Ban, board_changed_ms?: number, display_name?: string, name_locked?: boolean, staff_changed_ms?: number, etag?: string }}
+ *   Profile
  */
 /** @typedef {{ player: string, score: number, if_score?: number, metadata?: any }} ScoreOverwrite */
 /** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */

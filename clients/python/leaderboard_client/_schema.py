@@ -594,6 +594,7 @@ class ProfileScore(_ProfileScore):
 
 class _Profile(TypedDict, total=False):
     ban: Ban
+    board_changed_ms: int
     display_name: str
     name_locked: bool
     staff_changed_ms: int

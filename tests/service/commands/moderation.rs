@@ -176,6 +176,7 @@ fn repeated_subtraction_is_refused() {
     }
     let told = desk.moderator("players correct coins u2 --subtract 5 --season all --from 1125");
     assert_in_order(&told, &["1125  1120", "Unchanged by this correction: 125 in spring"]);
+    assert!(told.contains("staff last changed this player"), "{told}");
 }
 
 #[test]

@@ -134,7 +134,8 @@ fn overwrite_in_several_lists_has_one_line_whose_printed_index_undoes_it() {
     let own = studio.ok("backup history archive --player ann");
     assert!(own.contains("set the score of ann from 6 to 900"), "{own}");
 
-    studio.ok(&format!("{} --yes", undo.replace("ARCHIVE", "archive")));
+    let undone = studio.ok(&format!("{} --yes", undo.replace("ARCHIVE", "archive")));
+    assert!(!undone.contains("--add"), "{undone}");
     assert_eq!(studio.ok("export b -"), before);
     // A range takes only submissions.
     let range = format!(

@@ -132,7 +132,7 @@ fn explain_row(refusal: Refusal, board: &BoardId) -> Option<Problem> {
     match refusal {
         Refusal::ConditionFailed => Some(Problem::client_error(
             Code::ConditionFailed,
-            "The player's score has changed since it was read.",
+            "The player's score is not the one in `if_score`. Without that, the player must have none.",
         )),
         Refusal::TooManyEvictions => Some(Problem::client_error(
             Code::TooManyPlayers,

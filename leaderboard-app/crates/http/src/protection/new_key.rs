@@ -62,7 +62,9 @@ enum KeyCommand {
             long = "board",
             value_name = "NAME",
             default_value = "default",
-            default_value_if("board_prefixes", ArgPredicate::IsPresent, None)
+            default_value_if("board_prefixes", ArgPredicate::IsPresent, None),
+            default_value_if("read_boards", ArgPredicate::IsPresent, None),
+            default_value_if("read_board_prefixes", ArgPredicate::IsPresent, None)
         )]
         boards: Vec<String>,
         /// Allow all boards whose names begin like this; can be repeated

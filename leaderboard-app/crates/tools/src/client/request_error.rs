@@ -142,8 +142,8 @@ const KEY_EXPIRED: &str = "the cluster may have dropped the idempotency key of t
     for a score.";
 
 /// Replaces the node's detail, which is about entity tags.
-const FACTS_CHANGED: &str = "nothing was changed, because a score or another fact has changed \
-    meanwhile\nLook again, with `leaderboard players show` or `seasons review`, and repeat the \
+const FACTS_CHANGED: &str = "nothing was changed, because a colleague has changed the player, or a \
+    score has changed meanwhile\nLook again, with `leaderboard players show` or `seasons review`, and repeat the \
     command only if it is still needed. An --if-match then needs the new tag.";
 
 /// Why a command has not sent the key that a server without `--api-keys` wants.

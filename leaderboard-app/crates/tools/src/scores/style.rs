@@ -24,7 +24,7 @@ impl ScoreStyle {
         Self { format, decimals }
     }
 
-    pub(super) fn is_time(self) -> bool {
+    pub(crate) fn is_time(self) -> bool {
         self.format == ScoreFormat::Time
     }
 

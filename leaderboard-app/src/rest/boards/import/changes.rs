@@ -8,7 +8,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::ALL_TIME_ONLY;
 use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::ranking::standings::Scores;
-use leaderboard_app_state::rules::Rules;
+use leaderboard_app_state::rules::{Rules, ScoreFormat};
 use leaderboard_app_state::types::{BoardId, Score};
 use raft_grpc::{Consistency, ReadError};
 use schemars::JsonSchema;
@@ -205,7 +205,9 @@ impl Comparison {
             let change = listed.remove(&row.player)?;
             let is_kept = change.previous == Some(row.score.get());
             let has_room = change.previous.is_some() || rules.capacity.is_none();
-            let may_set = has_room && rules.bounds.hold(row.score) && metadata_fits(&rules, &row);
+            let is_impossible_time = rules.format == ScoreFormat::Time && row.score.get() <= 0;
+            let is_allowed = rules.bounds.hold(row.score) && !is_impossible_time;
+            let may_set = has_room && is_allowed && metadata_fits(&rules, &row);
             Some(Change {
                 overwritten: (is_kept || may_set).then_some(row.score.get()),
                 metadata: row.metadata,

@@ -61,6 +61,7 @@ pub(super) struct Mistake {
     rules: BTreeSet<String>,
     /// The imports whose further parts are undone too, each with the offset that comes next.
     imports: BTreeMap<NonZeroU64, u64>,
+    has_overwrite: bool,
 }
 
 impl Mistake {
@@ -68,6 +69,7 @@ impl Mistake {
     pub(super) fn add(&mut self, action: &Action<'_>, scores: u64, board: Option<Board<'_>>) {
         self.entries += 1;
         self.scores += scores;
+        self.has_overwrite |= matches!(action, Action::Overwrite { .. });
         let submitted = action.scores();
         let players = submitted.iter().map(|it| it.player).chain(action.player());
         self.players.extend(players.map(|it| xxh3_64(it.as_bytes())));
@@ -150,8 +152,10 @@ impl Mistake {
             && by.score.as_ref().is_none_or(|hiding| pardon.scores.contains(&hiding.time))
     }
 
+    /// Whether it is an import that has submitted its rows. A file that has overwritten scores must not
+    /// be added afterwards, and can simply overwrite them again.
     pub(super) fn has_import(&self) -> bool {
-        !self.imports.is_empty()
+        !self.imports.is_empty() && !self.has_overwrite
     }
 
     /// A player whose ban or hiding is undone but holds for the cluster, and the command that lifts it.

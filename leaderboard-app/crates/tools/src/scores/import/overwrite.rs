@@ -111,7 +111,7 @@ fn show(plan: &Plan, ranking: &Ranking<'_>) {
         count => format!(". These open rankings keep their scores: {}", list_some(others, count)),
     };
     tell(&sanitize(&format!(
-        "this replaces these players' points from other files too, and changes only {}{others}",
+        "for the file's players, this replaces the points from other files too, and changes only {}{others}",
         ranking.title()
     )));
 }

@@ -5,6 +5,7 @@ mod rows;
 use clap::{ArgGroup, Args};
 use http::Method;
 use leaderboard_app_state::rules::Operator;
+use leaderboard_app_state::text::format_timestamp;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -88,13 +89,23 @@ impl CorrectArgs {
         }
 
         let path = player_on_board_path(player, board);
-        let Profile { scores, etag, .. } =
+        let Profile { scores, etag, staff_changed_ms, board_changed_ms, .. } =
             client.request_typed(&Method::GET, &path, None, None).await?;
         let rows = if seasons.is_empty() {
             self.rows_with_false_score(scores, from[0], changes[0], style)?
         } else {
             self.named_rows(scores, &seasons, &from, &changes, style)?
         };
+
+        // No total shows that a colleague has subtracted the same points already.
+        if let Some(time) =
+            staff_changed_ms.max(board_changed_ms).filter(|_| self.subtract.is_some())
+        {
+            print_progress(&format!(
+                "warning: staff last changed this player or board at {}, perhaps for the same points",
+                format_timestamp(time)
+            ));
+        }
 
         let asks = !self.yes && is_interactive();
         if asks {

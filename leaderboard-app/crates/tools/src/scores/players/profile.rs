@@ -29,7 +29,8 @@ pub(super) struct Profile {
     /// A node of an older release gives none, and no node lets an empty tag hold.
     #[serde(default = "empty_etag")]
     pub(super) etag: String,
-    staff_changed_ms: Option<u64>,
+    pub(super) staff_changed_ms: Option<u64>,
+    pub(super) board_changed_ms: Option<u64>,
 }
 
 fn empty_etag() -> String {

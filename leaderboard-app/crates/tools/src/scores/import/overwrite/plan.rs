@@ -112,6 +112,8 @@ impl Plan {
             self.equal += 1;
         } else if !ranking.board.holds(row.score.get()) {
             self.refuse(row.refuse("the score is outside of the bounds"));
+        } else if ranking.board.style.is_time() && row.score.get() <= 0 {
+            self.refuse(row.refuse("a time must be more than zero"));
         } else if score.is_none() && ranking.board.capacity.is_some() {
             self.refuse(row.refuse(NO_NEW_PLAYER));
         } else {
