@@ -56,6 +56,7 @@ struct Dialog {
 }
 
 const REASON: Option<(&str, Option<&str>)> = Some(("#reason", Some("A bot")));
+const CORRECT_TOTAL: &str = "[data-board=coins] [data-action=correct]";
 const CORRECT_LAP: &str = "[data-board=laps] [data-action=correct]";
 
 const ABOUT_PLAYER: [Dialog; 6] = [
@@ -72,11 +73,7 @@ const ABOUT_SCORE: [Dialog; 5] = [
     Dialog { needs: Some("boards/laps/hidden"), button: "[data-action=unhide-score]", entry: None },
     Dialog { needs: None, button: CORRECT_LAP, entry: Some(("#new-score", Some("9"))) },
     Dialog { needs: None, button: CORRECT_LAP, entry: Some(("#remove", None)) },
-    Dialog {
-        needs: None,
-        button: "[data-board=coins] [data-action=correct]",
-        entry: Some(("#new-score", Some("9"))),
-    },
+    Dialog { needs: None, button: CORRECT_TOTAL, entry: Some(("#new-score", Some("9"))) },
 ];
 
 const BOARDS: [(&str, &str); 3] = [("laps", "best"), ("coins", "sum"), ("spa", "best")];
@@ -162,6 +159,10 @@ async fn open_dialog(page: &Page, studio: &Studio, dialog: &Dialog, player: &str
         Some((field, Some(text))) => page.fill(&format!("[open] {field}"), text).await?,
         Some((control, None)) => page.click(&format!("[open] {control}")).await?,
         None => {}
+    }
+    // The cases of the earlier dialogs have overwritten this board, so a subtraction must be confirmed.
+    if dialog.button == CORRECT_TOTAL {
+        page.click("[open] #not-twice input").await?;
     }
     page.wait_for("[open] .staff").await
 }
