@@ -27,6 +27,7 @@ mod proposals;
 mod shedding;
 
 pub(crate) use admin_routing::send_to_leader;
+#[cfg(feature = "typed")]
 pub(crate) use proposals::Submission;
 pub(crate) use shedding::LoadShedder;
 

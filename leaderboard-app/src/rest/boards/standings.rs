@@ -14,7 +14,7 @@ use leaderboard_app_http::routes;
 use leaderboard_app_http::weight::STANDINGS_BOARDS_MAX;
 use leaderboard_app_state::board::{Board, RankingOf};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::types::{BoardId, Player};
+use leaderboard_app_state::types::{self, BoardId, Player};
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -136,13 +136,17 @@ impl Query {
                 return Err(Problem::client_error(Code::ConflictingParameters, detail));
             }
         };
+        let season = params.text("season")?.unwrap_or_else(|| ALL.to_owned());
+        if let Err(error) = types::checked(&season) {
+            return Err(Problem::client_error(Code::InvalidName, format!("`season` {error}.")));
+        }
         let limit = params.integer("limit", 1..=STANDINGS_BOARDS_MAX as i64)?;
         Ok(Self {
             selection,
             after: params.text("cursor")?.unwrap_or_default(),
             limit: limit.map_or(STANDINGS_BOARDS_MAX, |limit| limit as usize),
             rows: params.integer("n", 0..=ROWS_MAX)?.unwrap_or(ROWS) as usize,
-            season: params.text("season")?.unwrap_or_else(|| ALL.to_owned()),
+            season,
             player: params.text("player")?.map(|name| parse_player("player", &name)).transpose()?,
         })
     }

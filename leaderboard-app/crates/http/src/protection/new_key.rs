@@ -62,9 +62,10 @@ enum KeyCommand {
             long = "board",
             value_name = "NAME",
             default_value = "default",
-            default_value_if("board_prefixes", ArgPredicate::IsPresent, None),
-            default_value_if("read_boards", ArgPredicate::IsPresent, None),
-            default_value_if("read_board_prefixes", ArgPredicate::IsPresent, None)
+            default_value_ifs(
+                ["board_prefixes", "read_boards", "read_board_prefixes"]
+                    .map(|other| (other, ArgPredicate::IsPresent, None::<&str>))
+            )
         )]
         boards: Vec<String>,
         /// Allow all boards whose names begin like this; can be repeated
