@@ -37,9 +37,9 @@ impl Estimate {
         self.0 = if sample <= self.0 {
             sample.max(self.0 - self.0 / decay as u32)
         } else {
-            let step =
+            let raised_max =
                 election_timeout.saturating_mul(FIRST_STEP_MAX).max(self.0.saturating_mul(2));
-            sample.min(step).min(election_timeout.saturating_mul(ESTIMATE_MAX))
+            sample.min(raised_max).min(election_timeout.saturating_mul(ESTIMATE_MAX))
         };
     }
 }

@@ -26,8 +26,8 @@ pub(crate) struct Log {
     runs: VecDeque<Run>,
     base_end: u64,
     /// The entries after the runs, which are not shared yet.
-    open: Vec<Entry>,
-    open_bytes: u64,
+    tail: Vec<Entry>,
+    tail_bytes: u64,
     last: LogPosition,
     /// Entries up to here have been handed out in a write.
     written: LogIndex,
@@ -74,8 +74,8 @@ impl Log {
             base_timestamp,
             runs: VecDeque::new(),
             base_end: 0,
-            open: Vec::new(),
-            open_bytes: 0,
+            tail: Vec::new(),
+            tail_bytes: 0,
             last: base,
             written: base.index,
             truncated: None,
@@ -103,7 +103,7 @@ impl Log {
     }
 
     fn last_entry(&self) -> Option<&Entry> {
-        self.open.last().or_else(|| self.runs.back().and_then(|run| run.entries.last()))
+        self.tail.last().or_else(|| self.runs.back().and_then(|run| run.entries.last()))
     }
 
     /// The timestamp of the last entry.
@@ -122,7 +122,7 @@ impl Log {
             return None;
         }
         if index > self.last_sealed_index() {
-            return self.open.get(index_distance(self.last_sealed_index().next(), index));
+            return self.tail.get(index_distance(self.last_sealed_index().next(), index));
         }
         let run = &self.runs[self.find_run_containing(index)];
         run.entries.get(index_distance(run.first, index))
@@ -130,7 +130,7 @@ impl Log {
 
     /// The last index in a shared run.
     fn last_sealed_index(&self) -> LogIndex {
-        LogIndex(self.last.index.0 - self.open.len() as u64)
+        LogIndex(self.last.index.0 - self.tail.len() as u64)
     }
 
     /// The number of the run that holds `index`; there must be one.
@@ -168,17 +168,18 @@ impl Log {
     /// none: two logs cannot agree after it (§5.3).
     pub(crate) fn find_conflict_by_term(&self, index: LogIndex, term: Term) -> LogPosition {
         let index = index.min(self.last.index);
-        let old_enough = match self.runs.partition_point(|run| run.entries[0].term <= term) {
+        let last_in_runs = match self.runs.partition_point(|run| run.entries[0].term <= term) {
             0 => self.base.index,
-            runs => {
-                let run = &self.runs[runs - 1];
+            run_count => {
+                let run = &self.runs[run_count - 1];
                 let count = run.entries.partition_point(|entry| entry.term <= term);
                 run.entries[count - 1].index
             }
         };
-        let open = self.open.partition_point(|entry| entry.term <= term);
-        let old_enough = if open > 0 { self.open[open - 1].index } else { old_enough };
-        self.get(index.min(old_enough)).map_or(self.base, Entry::position)
+        let tail_count = self.tail.partition_point(|entry| entry.term <= term);
+        let last_up_to_term =
+            if tail_count > 0 { self.tail[tail_count - 1].index } else { last_in_runs };
+        self.get(index.min(last_up_to_term)).map_or(self.base, Entry::position)
     }
 
     /// Appends the entry that follows on the last one.
@@ -187,8 +188,8 @@ impl Log {
         debug_assert_eq!(entry.index, self.last.index.next());
         debug_assert!(entry.term >= self.last.term);
         self.last = entry.position();
-        self.open_bytes += entry.size_bytes();
-        self.open.push(entry);
+        self.tail_bytes += entry.size_bytes();
+        self.tail.push(entry);
     }
 
     /// Appends the entries that follow on the last one.
@@ -205,7 +206,7 @@ impl Log {
 
     /// Turns the entries that were appended one by one into a shared run.
     pub(crate) fn seal_tail(&mut self) {
-        if !self.open.is_empty() {
+        if !self.tail.is_empty() {
             self.seal_nonempty_tail();
         }
     }
@@ -213,8 +214,8 @@ impl Log {
     /// Not inlined, so that the check in `seal` is.
     #[inline(never)]
     fn seal_nonempty_tail(&mut self) {
-        let entries = self.open.drain(..).collect();
-        let end = self.sealed_end_offset() + core::mem::take(&mut self.open_bytes);
+        let entries = self.tail.drain(..).collect();
+        let end = self.sealed_end_offset() + core::mem::take(&mut self.tail_bytes);
         self.runs.push_back(Run::new(entries, end));
     }
 
@@ -226,8 +227,9 @@ impl Log {
     /// Compares `entries` with the log, which contains the entry before them.
     pub(crate) fn match_entries(&self, entries: &[Entry]) -> AppendMatch {
         let known = entries.iter().take_while(|entry| self.contains(entry.position())).count();
-        let conflict = entries.get(known).map(|entry| entry.index);
-        AppendMatch { known, conflict: conflict.filter(|&index| index <= self.last().index) }
+        let first_unknown = entries.get(known).map(|entry| entry.index);
+        let conflict = first_unknown.filter(|&index| index <= self.last().index);
+        AppendMatch { known, conflict }
     }
 
     /// Removes the entry at `from` and all after it (§5.3). They no longer count as durable, and
@@ -237,8 +239,8 @@ impl Log {
             return;
         }
         self.seal_tail();
-        let kept = self.find_run_containing(from);
-        self.runs.truncate(kept + 1);
+        let cut_run = self.find_run_containing(from);
+        self.runs.truncate(cut_run + 1);
         if let Some(run) = self.runs.pop_back() {
             let entries = run.entries.slice(0..index_distance(run.first, from));
             if !entries.is_empty() {
@@ -298,8 +300,8 @@ impl Log {
         if limit <= self.base_end {
             return self.base.index;
         }
-        let whole = self.runs.partition_point(|run| run.end < limit);
-        let gone = match self.runs.get(whole) {
+        let cut_run = self.runs.partition_point(|run| run.end < limit);
+        let gone = match self.runs.get(cut_run) {
             Some(run) => LogIndex(run.first.0 + count_entries_within_bytes(run, limit - 1) as u64),
             None => self.last_sealed_index(),
         };
@@ -358,7 +360,10 @@ impl Log {
         bytes_max: u64,
     ) -> Option<&Entries> {
         let mut runs = self.runs.iter().rev();
-        let run = runs.next().filter(|run| run.first == from && to == self.last_sealed_index())?;
+        let run = runs.next()?;
+        if run.first != from || to != self.last_sealed_index() {
+            return None;
+        }
         let begin = runs.next().map_or(self.base_end, |before| before.end);
         (run.end - begin <= bytes_max).then_some(&run.entries)
     }
@@ -370,21 +375,24 @@ impl Log {
         to: LogIndex,
         bytes_max: u64,
     ) -> impl Iterator<Item = Entries> {
-        debug_assert!(self.open.is_empty(), "shared before it was sealed");
+        debug_assert!(self.tail.is_empty(), "shared before it was sealed");
         let to = to.min(self.last.index);
-        let some = from > self.base.index && from <= to;
-        let first = if some { self.find_run_containing(from) } else { self.runs.len() };
-        let limit = self.runs.get(first).map_or(0, |run| {
-            let before = run.end - total_bytes(&run.entries[index_distance(run.first, from)..]);
-            before.saturating_add(bytes_max)
+        let has_entries = from > self.base.index && from <= to;
+        let first_run = if has_entries { self.find_run_containing(from) } else { self.runs.len() };
+        let limit = self.runs.get(first_run).map_or(0, |run| {
+            let begin = run.end - total_bytes(&run.entries[index_distance(run.first, from)..]);
+            begin.saturating_add(bytes_max)
         });
         let mut next = from;
-        let mut runs = first..self.runs.len();
+        let mut runs = first_run..self.runs.len();
         core::iter::from_fn(move || {
-            let run = &self.runs[runs.next().filter(|_| next <= to)?];
+            let run = &self.runs[runs.next()?];
+            if next > to {
+                return None;
+            }
             let start = index_distance(run.first, next);
-            let mut count =
-                index_distance(next, to).saturating_add(1).min(run.entries.len() - start);
+            let wanted = index_distance(next, to).saturating_add(1);
+            let mut count = wanted.min(run.entries.len() - start);
             if run.end > limit {
                 let fits = count_entries_within_bytes(run, limit).saturating_sub(start);
                 count = count.min(if next == from { fits.max(1) } else { fits });
@@ -397,7 +405,7 @@ impl Log {
 
     /// Bytes of all entries.
     pub(crate) fn bytes(&self) -> u64 {
-        self.sealed_end_offset() + self.open_bytes - self.base_end
+        self.sealed_end_offset() + self.tail_bytes - self.base_end
     }
 
     /// Bytes of the entries after `from` up to `to`.
@@ -410,16 +418,14 @@ impl Log {
 
     fn end_offset_of(&self, index: LogIndex) -> u64 {
         if index >= self.last.index {
-            return self.sealed_end_offset() + self.open_bytes;
+            return self.sealed_end_offset() + self.tail_bytes;
         }
         if index <= self.base.index {
             return self.base_end;
         }
         if index > self.last_sealed_index() {
-            return self.sealed_end_offset()
-                + total_bytes(
-                    &self.open[..=index_distance(self.last_sealed_index().next(), index)],
-                );
+            let place = index_distance(self.last_sealed_index().next(), index);
+            return self.sealed_end_offset() + total_bytes(&self.tail[..=place]);
         }
         let run = &self.runs[self.find_run_containing(index)];
         run.end - total_bytes(&run.entries[index_distance(run.first, index) + 1..])
@@ -433,8 +439,8 @@ impl Log {
             base_timestamp,
             runs,
             base_end: _,
-            open,
-            open_bytes: _,
+            tail,
+            tail_bytes: _,
             last,
             written,
             truncated,
@@ -442,7 +448,7 @@ impl Log {
         } = self;
         (base, base_timestamp, last, written, truncated, durable).hash(hasher);
         let sealed = runs.iter().flat_map(|run| run.entries.iter());
-        sealed.chain(open).for_each(|entry| entry.hash(hasher));
+        sealed.chain(tail).for_each(|entry| entry.hash(hasher));
     }
 
     /// Panics if an invariant of the type is broken.
@@ -456,7 +462,7 @@ impl Log {
         const COUNTED_RUNS_MAX: usize = 1000;
         if self.runs.len() <= COUNTED_RUNS_MAX {
             let count: usize = self.runs.iter().map(|run| run.entries.len()).sum();
-            let count = count + self.open.len();
+            let count = count + self.tail.len();
             assert_eq!(self.base.index.0 + count as u64, last.0, "indexes have a gap");
         }
     }

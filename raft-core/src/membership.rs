@@ -80,9 +80,12 @@ impl Membership {
         outgoing: impl IntoIterator<Item = NodeId>,
         learners: impl IntoIterator<Item = NodeId>,
     ) -> Result<Self, MembershipError> {
-        let (voters, outgoing) = (sorted_unique(voters), sorted_unique(outgoing));
-        let lists =
-            Lists { voters, outgoing, learners: sorted_unique(learners), ..Lists::default() };
+        let lists = Lists {
+            voters: sorted_unique(voters),
+            outgoing: sorted_unique(outgoing),
+            learners: sorted_unique(learners),
+            ..Lists::default()
+        };
         if lists.voters.is_empty() {
             return Err(MembershipError::NoVoters);
         }
@@ -214,8 +217,8 @@ impl Membership {
     /// # Errors
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
     pub fn without(&self, id: NodeId) -> Result<Self, MembershipError> {
-        let other = |&&other: &&NodeId| other != id;
-        let keep = |ids: &[NodeId]| ids.iter().filter(other).copied().collect::<Vec<_>>();
+        let stays = |&&member: &&NodeId| member != id;
+        let keep = |ids: &[NodeId]| ids.iter().filter(stays).copied().collect::<Vec<_>>();
         let rest = Self::from_parts(keep(&self.lists.voters), [], keep(&self.lists.learners))?;
         Ok(self.rebuild_keeping_directory_ids((*rest.lists).clone()))
     }

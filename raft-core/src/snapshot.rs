@@ -46,8 +46,8 @@ impl LogBase {
     /// Whether a snapshot with this base can come from a node in `term`.
     pub(crate) fn is_valid_in_term(&self, term: Term) -> bool {
         let Self { position, timestamp: _, membership: _, membership_index } = self;
-        let possible = position.index > LogIndex(0) && position.index <= INDEX_MAX;
-        possible && position.term <= term && *membership_index <= position.index
+        let is_index_possible = position.index > LogIndex(0) && position.index <= INDEX_MAX;
+        is_index_possible && position.term <= term && *membership_index <= position.index
     }
 }
 

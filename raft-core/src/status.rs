@@ -103,9 +103,14 @@ impl PeerStatus {
     /// that reads them.
     #[must_use]
     pub const fn new(id: NodeId) -> Self {
-        let (match_index, next_index) = (LogIndex(0), LogIndex(1));
-        let (recently_active, loading, replication_state) = (false, None, ReplicationState::Probe);
-        Self { id, match_index, next_index, recently_active, loading, replication_state }
+        Self {
+            id,
+            match_index: LogIndex(0),
+            next_index: LogIndex(1),
+            recently_active: false,
+            loading: None,
+            replication_state: ReplicationState::Probe,
+        }
     }
 }
 

@@ -13,9 +13,9 @@ pub(crate) fn serialize<S: Serializer>(members: &Membership, to: S) -> Result<S:
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Membership, D::Error> {
     let Lists { voters, outgoing, learners, directories, cluster } = Lists::deserialize(from)?;
     let members = Membership::from_parts(voters, outgoing, learners).map_err(D::Error::custom)?;
-    let count = directories.len();
+    let listed_count = directories.len();
     let members = members.named(cluster, directories);
-    if members.lists.directories.len() != count {
+    if members.lists.directories.len() != listed_count {
         return Err(D::Error::custom("only members have a directory, and each at most one"));
     }
     Ok(members)
