@@ -1,7 +1,7 @@
 //! The last words of a node whose committed entries the leader contradicts. Those of the library name
 //! its functions, and an operator needs commands.
 
-use leaderboard_app_http::advice::{self, Argument};
+use leaderboard_app_ops::advice::{self, Argument};
 use raft_grpc::NodeId;
 
 use crate::node::NodeOptions;

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 
 use clap::{Arg, ArgMatches, Command};
-use leaderboard_app_http::data_home::data_path;
+use leaderboard_app_ops::data_home::data_path;
 use leaderboard_app_process::hostname::Hostname;
 
 /// The same command with defaults for a node that is told neither its number nor the members. One that is told only

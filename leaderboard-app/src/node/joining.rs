@@ -1,6 +1,6 @@
 //! Logs the commands that add a node which waits to be added.
 
-use leaderboard_app_http::advice;
+use leaderboard_app_ops::advice;
 use raft_grpc::{Joining, NodeConfig, NodeId, NodeStatus};
 use tokio::sync::watch;
 

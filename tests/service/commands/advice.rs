@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use leaderboard_app_http::advice::{
+use leaderboard_app_ops::advice::{
     self,
     Argument::{Named, Positional},
 };
-use leaderboard_app_http::escape::sanitize;
+use leaderboard_app_ops::escape::sanitize;
 use regex::Regex;
 use service_tests::cluster::free_address_array;
 use service_tests::program::{

@@ -6,7 +6,7 @@ use std::fs::read_to_string;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use leaderboard_app_http::health::Cause;
+use leaderboard_app_ops::health::Cause;
 use libtest_mimic::Trial;
 use regex::Regex;
 use serde_json::Value;

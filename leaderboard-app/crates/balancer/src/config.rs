@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::duration::{parse_duration, parse_nonzero_duration};
 use leaderboard_app_http::listen::ListenAddress;
 use leaderboard_app_http::protection::{Protection, ProtectionOptions, bearer_header};
 use leaderboard_app_http::threads::Threads;
+use leaderboard_app_ops::duration::{parse_duration, parse_nonzero_duration};
 
 use crate::BalancerError;
 

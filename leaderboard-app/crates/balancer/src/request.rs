@@ -22,7 +22,6 @@ use hyper::body::Body;
 use leaderboard_app_http::budget::{BodyBudget, BodyLease};
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
 use leaderboard_app_http::consistency::Level;
-use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{
     CONSISTENCY, IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, JOIN, PAGE_VARY, PLAYER_TOKEN_REQUIRED,
     RAFT_CLUSTER, RAFT_MIN_INDEX, REQUEST_TIMEOUT, SHARED_STREAM, UNCONFIRMED_SUFFIX,
@@ -33,6 +32,7 @@ use leaderboard_app_http::protection::{is_player_token, is_proxy_login};
 use leaderboard_app_http::routes::Kind;
 use leaderboard_app_http::weight::Cost;
 use leaderboard_app_http::{hex, routes};
+use leaderboard_app_ops::duration::parse_request_timeout;
 use tokio::time::{Instant, timeout_at};
 
 use self::origin::ClientOrigin;

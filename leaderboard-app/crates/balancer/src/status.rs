@@ -11,14 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response};
-use leaderboard_app_http::health::view::{ClusterView, most_authoritative_view};
-use leaderboard_app_http::health::{
+use leaderboard_app_http::protection::{Authorities, Guard};
+use leaderboard_app_http::routes::BalancerPath;
+use leaderboard_app_ops::health::view::{ClusterView, most_authoritative_view};
+use leaderboard_app_ops::health::{
     CredentialTrouble, Finding, HealthCheck, report_outdated_nodes, report_replaced_cluster,
     report_silent_nodes, report_unconfirmed_balancer,
 };
-use leaderboard_app_http::protection::{Authorities, Guard};
-use leaderboard_app_http::recorder;
-use leaderboard_app_http::routes::BalancerPath;
+use leaderboard_app_ops::recorder;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;

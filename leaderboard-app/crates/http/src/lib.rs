@@ -1,5 +1,5 @@
 //! The HTTP layer that nodes, the balancer and the tools share. It has the formats in which they
-//! report clusters and rankings, but runs no Raft node and keeps no boards.
+//! report rankings, but runs no Raft node and keeps no boards.
 //!
 //! | modules | contents |
 //! |---|---|
@@ -9,34 +9,24 @@
 //! | [`protection`] | access control: TLS, API keys, rate limits, CORS |
 //! | [`mux`] | one connection that multiplexes the balancer's requests to a node |
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
-//! | [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
-//! | [`recorder`], [`build_info`] | metrics, and the version that they name |
+//! | [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`node_answer`], [`first_probe`] | whether a node answers, or another server at its address |
 //! | [`weight`], [`budget`], [`queue`] | what a request costs, the bounds on the bytes of bodies and answers, and how requests wait |
-//! | [`data_home`] | the user's data directory |
 //! | [`listen`] | addresses to listen on, which may have host names |
-//! | [`advice`], [`escape`] | suggested commands and foreign text, safe for a shell and a terminal |
 //! | [`stream`] | the list of a live ranking, and its events |
-//! | [`health`] | the verdict on a cluster, for `status` and the page |
 
 #![allow(missing_docs, reason = "as in private code, only what a name does not say is documented")]
 
 pub mod address;
-pub mod advice;
 pub mod body;
 pub mod budget;
-pub mod build_info;
 pub mod connection;
 pub mod connector;
 pub mod consistency;
-pub mod data_home;
 mod departure;
-pub mod duration;
-pub mod escape;
 pub mod etag;
 pub mod first_probe;
 pub mod headers;
-pub mod health;
 pub mod hex;
 pub mod integer;
 pub mod keyed_hash;
@@ -49,7 +39,6 @@ pub mod pool;
 pub mod problem;
 pub mod protection;
 pub mod queue;
-pub mod recorder;
 pub mod request_id;
 pub mod routes;
 pub mod server;

@@ -1,6 +1,6 @@
 //! Options that a question offers with a text from the file.
 
-use leaderboard_app_http::advice::{self, ShellWord};
+use leaderboard_app_ops::advice::{self, ShellWord};
 
 /// How a text from the file stands in an offer. Double quotes show where it ends in a sentence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 //! A board remembers its decimals, but not the `--scale` of an import. So the advice for more
 //! precision is always a rule of the board: a later file could otherwise count in another unit.
 
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::{Flag, Named, Positional};
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::{Flag, Named, Positional};
 use leaderboard_app_state::types::Score;
 
 use super::number::{self, DecimalMark, NumberError, Rounding, Scale};

@@ -1,7 +1,7 @@
 //! What commands print: lines, tables and progress bars.
 
 use clap::ValueEnum;
-pub(crate) use leaderboard_app_http::escape;
+pub(crate) use leaderboard_app_ops::escape;
 
 pub(crate) mod cluster_options;
 pub mod console;

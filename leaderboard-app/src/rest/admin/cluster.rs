@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
-use leaderboard_app_http::build_info::Build;
 use leaderboard_app_http::headers::RAFT_INDEX;
-use leaderboard_app_http::health::view::{
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_ops::build_info::Build;
+use leaderboard_app_ops::health::view::{
     ClusterView, DiskView, DivergedView, LinkView, LogView, MemberView, MemoryView, MissingView,
     QueuesView, VoterView,
 };
-use leaderboard_app_http::health::{Credential, CredentialTrouble};
-use leaderboard_app_http::openapi::Document;
-use leaderboard_app_http::routes;
+use leaderboard_app_ops::health::{Credential, CredentialTrouble};
 use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::version::Version;
 use raft_env::sync::lock;

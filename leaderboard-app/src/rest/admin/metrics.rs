@@ -5,9 +5,10 @@ use std::sync::Arc;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use leaderboard_app_http::body::{Body, Request, Response};
-use leaderboard_app_http::health::{append_finding_metric, diagnose};
 use leaderboard_app_http::openapi::Document;
-use leaderboard_app_http::{recorder, routes};
+use leaderboard_app_http::routes;
+use leaderboard_app_ops::health::{append_finding_metric, diagnose};
+use leaderboard_app_ops::recorder;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::Consistency;
 

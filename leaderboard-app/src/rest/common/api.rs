@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use leaderboard_app_http::budget::AnswerBudget;
-use leaderboard_app_http::health::HealthCheck;
 use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::Guard;
 use leaderboard_app_http::weight::AnswerSizes;
+use leaderboard_app_ops::health::HealthCheck;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{DirectoryId, LogIndex, NodeId, RaftHandle};
 use tokio::sync::watch;

@@ -4,8 +4,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use leaderboard_app_http::health::view::TroubleView;
-use leaderboard_app_http::health::{BACKUP_TROUBLE_TIME, BackupTrouble};
+use leaderboard_app_ops::health::view::TroubleView;
+use leaderboard_app_ops::health::{BACKUP_TROUBLE_TIME, BackupTrouble};
 use metrics::Gauge;
 use raft_env::sync::lock;
 use raft_grpc::Timestamp;

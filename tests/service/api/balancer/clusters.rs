@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
 use leaderboard_app::cli::run_embedded;
-use leaderboard_app_http::health::view::ClusterView;
+use leaderboard_app_ops::health::view::ClusterView;
 use serde_json::{Value, json};
 use service_tests::embedded::EmbeddedCluster;
 use service_tests::polling::{wait_until, with_timeout};

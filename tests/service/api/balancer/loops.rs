@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leaderboard_app::balancer::BalancerConfig;
-use leaderboard_app_http::health::view::ClusterView;
+use leaderboard_app_ops::health::view::ClusterView;
 use raft_testkit::World;
 use serde_json::json;
 use service_tests::polling::wait_until;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use http::{HeaderValue, StatusCode};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::health::view::{ClusterView, MemberView};
+use leaderboard_app_ops::health::view::{ClusterView, MemberView};
 use raft_env::resolver::Resolver;
 use serde_json::Value;
 use tokio::task::JoinSet;

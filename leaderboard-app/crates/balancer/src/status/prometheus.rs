@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use leaderboard_app_http::health::{Finding, append_finding_metric};
-use leaderboard_app_http::recorder;
+use leaderboard_app_ops::health::{Finding, append_finding_metric};
+use leaderboard_app_ops::recorder;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::Instant;
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use leaderboard_app_ops::health::{Credential, CredentialTrouble};
 use raft_env::reload::{Content, FileError, Followed};
 use rustls::client::Resumption;
 use rustls::version::{TLS12, TLS13};
@@ -11,7 +12,6 @@ use rustls::{ClientConfig, RootCertStore};
 use super::key_exchange::{self, ALL_GROUPS};
 use super::reload_logger;
 use super::tls::{ALPN, parse_certificates};
-use crate::health::{Credential, CredentialTrouble};
 
 /// Advice for operators who use TLS without naming an authority.
 pub const HOW_TO_NAME_ONE: &str = "FILE is the certificate authority in PEM, such as ca.pem from \

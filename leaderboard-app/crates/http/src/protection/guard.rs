@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION};
 use http::{HeaderMap, HeaderValue, Request};
+use leaderboard_app_ops::health::{Credential, CredentialTrouble};
 use raft_env::net;
 use raft_env::reload::Followed;
 use raft_env::task::spawn_blocking;
@@ -31,7 +32,6 @@ use super::{Access, Protection, ProtectionError, csrf, reload_logger};
 use crate::headers::{
     API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, OWN_BOARDS, PLAYER_TOKEN_REQUIRED,
 };
-use crate::health::{Credential, CredentialTrouble};
 
 mod moderation;
 

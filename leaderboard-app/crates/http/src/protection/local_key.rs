@@ -8,11 +8,11 @@ use std::io::{self, ErrorKind, IsTerminal as _, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use leaderboard_app_ops::data_home::data_path;
 use raft_env::durable;
 use rustix::fs::OFlags;
 
 use super::keys::random_secret;
-use crate::data_home::data_path;
 
 /// It begins like every API key, so that logs and messages hide it too.
 pub(super) const PREFIX: &str = "lbk_local";

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leaderboard_app_ops::health::{Credential, CredentialTrouble};
 use raft_env::net;
 use raft_env::reload::{Content, FileError, Followed, Validity, Validness, roughly};
 use raft_env::sync::lock;
@@ -29,7 +30,6 @@ use webpki::{EndEntityCert, KeyUsage};
 use super::key_exchange::{self, ALL_GROUPS, CHEAP_GROUPS};
 use crate::connection::exchange::Exchange;
 use crate::connection::stream::ClientStream;
-use crate::health::{Credential, CredentialTrouble};
 use crate::problem::{Code, Outcome, Retry};
 
 /// The certificate and the key for TLS with clients, both PEM. They are read again when they

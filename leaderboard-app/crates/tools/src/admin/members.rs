@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::advice::{self, Argument::Positional};
-use leaderboard_app_http::health::view::format_add_command;
 use leaderboard_app_http::routes;
+use leaderboard_app_ops::advice::{self, Argument::Positional};
+use leaderboard_app_ops::health::view::format_add_command;
 use serde_json::{Value, json};
 
 use super::survey;

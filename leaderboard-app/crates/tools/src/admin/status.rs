@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::health::{Cause, Finding, Severity, diagnose};
+use leaderboard_app_ops::duration::parse_duration;
+use leaderboard_app_ops::health::{Cause, Finding, Severity, diagnose};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

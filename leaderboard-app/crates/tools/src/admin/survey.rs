@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
-pub(crate) use leaderboard_app_http::health::view::most_authoritative_view;
-use leaderboard_app_http::health::{
+pub(crate) use leaderboard_app_ops::health::view::most_authoritative_view;
+use leaderboard_app_ops::health::{
     CredentialTrouble, Finding, report_outdated_nodes, report_replaced_cluster,
     report_unconfirmed_balancer,
 };

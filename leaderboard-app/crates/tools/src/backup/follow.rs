@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::health::BackupTrouble;
+use leaderboard_app_ops::duration::parse_duration;
+use leaderboard_app_ops::health::BackupTrouble;
 use leaderboard_app_state::log::batch::EntryId;
 use raft_env::sync::lock;
 use raft_wal::{FileDisk, OpenError};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::headers::{BACKUP_TROUBLE, RAFT_DIRECTORIES};
-use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_http::routes;
+use leaderboard_app_ops::health::BackupTrouble;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 
 use crate::backup::archive::manifest::{Directories, RESTORED_INDEX_MIN};

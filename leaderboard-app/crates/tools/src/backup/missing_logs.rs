@@ -125,7 +125,7 @@ fn last_log_position(view: &ClusterView) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use leaderboard_app_http::health::view::MissingView;
+    use leaderboard_app_ops::health::view::MissingView;
     use serde_json::json;
 
     use super::*;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::advice;
-use leaderboard_app_http::duration::{REQUEST_TIMEOUT_MAX, parse_nonzero_duration};
 use leaderboard_app_http::protection::{Authorities, HOW_TO_NAME_ONE, LocalKeyFile};
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::duration::{REQUEST_TIMEOUT_MAX, parse_nonzero_duration};
 
 use super::{ApiKey, Client};
 use crate::exit::{BAD_USAGE, FAILED, Failure};

@@ -1,9 +1,9 @@
 //! Why a request was not carried out, with advice for the user.
 
 use http::{Method, StatusCode};
-use leaderboard_app_http::advice::{self, Argument::Named};
 use leaderboard_app_http::connector::INVALID_CERTIFICATE;
 use leaderboard_app_http::node_answer::{STRANGER_SIGN, Stranger};
+use leaderboard_app_ops::advice::{self, Argument::Named};
 
 use super::view::Refusal;
 use crate::exit::{FAILED, Failure};

@@ -1,8 +1,8 @@
 //! Answers of nodes: their view of the cluster, and their refusals.
 
 use http::StatusCode;
-pub(crate) use leaderboard_app_http::health::view::{ClusterView, MemberView};
 use leaderboard_app_http::protection::Scope;
+pub(crate) use leaderboard_app_ops::health::view::{ClusterView, MemberView};
 use serde_json::Value;
 
 use crate::output::escape::sanitize;

@@ -8,9 +8,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use leaderboard_app_http::data_home::data_path;
 use leaderboard_app_http::listen::ListenAddress;
 use leaderboard_app_http::protection::{Origin, ProtectionError};
+use leaderboard_app_ops::data_home::data_path;
 use raft_core::NodeId;
 use raft_env::durable::{self, Draft};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::{Named, Positional};
 use leaderboard_app_http::protection::CertificateFiles;
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::{Named, Positional};
 use leaderboard_app_process::peers::parse_node_id;
 use raft_grpc::cli::certs::{self, Wanted, ca_cert_path};
 pub use raft_grpc::cli::certs::{CertsError, files};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use leaderboard_app_http::duration::format_duration;
 use leaderboard_app_http::routes;
+use leaderboard_app_ops::duration::format_duration;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

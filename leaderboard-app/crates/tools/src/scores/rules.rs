@@ -1,7 +1,7 @@
 //! The rules of a board, as people type and read them.
 
 use clap::Args;
-use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_ops::duration::parse_duration;
 use leaderboard_app_state::rules::DECIMALS_MAX;
 use leaderboard_app_state::text::format_timestamp;
 use leaderboard_app_state::types::Score;

@@ -1,7 +1,7 @@
 //! Whether a player or a row is ranked, hidden or banned, in words.
 
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::{Named, Positional};
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::{Named, Positional};
 use leaderboard_app_state::text::format_timestamp;
 use serde::Deserialize;
 

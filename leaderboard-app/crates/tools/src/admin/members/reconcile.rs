@@ -10,7 +10,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_ops::duration::parse_duration;
 use leaderboard_app_process::hostname::sibling_address;
 use serde_json::json;
 

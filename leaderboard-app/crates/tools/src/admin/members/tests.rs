@@ -7,8 +7,8 @@ use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_NODE};
+use leaderboard_app_ops::duration::parse_duration;
 use tokio::net::TcpListener;
 
 use super::*;

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use leaderboard_app_http::duration::format_duration;
+use leaderboard_app_ops::duration::format_duration;
 use leaderboard_app_state::text::format_timestamp;
 
 use super::manifest::{Base, Manifest, Retention};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use indicatif::ProgressBar;
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::{Named, Positional};
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::{Named, Positional};
 use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use leaderboard_app_state::snapshot;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use leaderboard_app_http::health::BackupTrouble;
+use leaderboard_app_ops::health::BackupTrouble;
 use leaderboard_app_state::backup::{self, BackupHead};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};

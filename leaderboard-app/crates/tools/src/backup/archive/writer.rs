@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leaderboard_app_http::health::BackupTrouble;
+use leaderboard_app_ops::health::BackupTrouble;
 use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};

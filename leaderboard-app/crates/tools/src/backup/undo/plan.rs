@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use leaderboard_app_http::health::view::MemoryView;
+use leaderboard_app_ops::health::view::MemoryView;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::conflict::Harm;
 use leaderboard_app_state::leaderboard::restore::v7::settled::{Seals, Settled};

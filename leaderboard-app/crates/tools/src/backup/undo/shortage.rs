@@ -2,7 +2,7 @@
 //!
 //! The figures are those of "How much a node needs" in `docs/limits.md`, and err on the high side.
 
-use leaderboard_app_http::health::view::MemoryView;
+use leaderboard_app_ops::health::view::MemoryView;
 
 const MIB: u64 = 1 << 20;
 /// The memory of a row, beside its bytes in a part.

@@ -5,8 +5,8 @@ use std::io::{self, BufReader, Read as _};
 use std::path::Path;
 
 use http::Method;
-use leaderboard_app_http::advice::{self, Argument::Positional};
 use leaderboard_app_http::etag;
+use leaderboard_app_ops::advice::{self, Argument::Positional};
 use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use serde_json::Value;

@@ -1,8 +1,8 @@
 //! The evidence that a file was read right: its number of players, and its best and worst rows. A misread
 //! row is most often among those.
 
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::{Flag, Named, Positional};
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::{Flag, Named, Positional};
 use leaderboard_app_score_files::{Row, Survey, is_failure};
 use leaderboard_app_state::rules::Order;
 use leaderboard_app_state::text::pluralize;

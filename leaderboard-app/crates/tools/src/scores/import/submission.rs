@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::Method;
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::{Flag, Named, Positional};
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::{Flag, Named, Positional};
 use leaderboard_app_score_files::{Row, RowError};
 use leaderboard_app_state::log::command::{ALL_TIME_ONLY, SCORES_MAX};
 use leaderboard_app_state::text::{pluralize, quote_if_needed};

@@ -1,8 +1,8 @@
 //! The result of a rebuild at the end of the log: the restored board, its conflicts with the live board,
 //! the record that later undos read, and the description for the operator.
 
-use leaderboard_app_http::advice;
-use leaderboard_app_http::advice::Argument::Positional;
+use leaderboard_app_ops::advice;
+use leaderboard_app_ops::advice::Argument::Positional;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::conflict::Conflict;
