@@ -117,7 +117,7 @@ impl Rest {
     pub(crate) async fn handle(self: Arc<Self>, mut request: Request, peer: IpAddr) -> Response {
         let begin = Instant::now();
         let id = request_id::get_or_assign(request.headers_mut());
-        let observed_key = common::facts::report_request(request.headers());
+        let observed_key = common::write_facts::report_request(request.headers());
         let (method, path) = (request.method(), request.uri().path());
         let (route, is_patch) = (routes::find(path), method == Method::PATCH);
         // The span covers everything that is logged for this request, also by raft-grpc.
@@ -166,7 +166,7 @@ impl Rest {
         if headers.contains_key(IDEMPOTENCY_REPLAYED) {
             idempotent_replay_counter().increment(1);
         }
-        common::facts::report_answer(observed_key, &response);
+        common::write_facts::report_answer(observed_key, &response);
         debug!(parent: &span, status = response.status().as_u16(), "answered");
         self.meters.record(route, response.status(), begin.elapsed());
         response

@@ -445,7 +445,7 @@ impl Driver {
     fn dispatch_output(&mut self, now: Moment) {
         self.report_traffic();
         let group = self.quiescence.is_some().then_some(self.group);
-        facts::report_in(group, || facts::polled(&self.node));
+        node_facts::report_in(group, || node_facts::polled(&self.node));
         let OutputBatch { node: output, messages: outbox } = &mut *self.state.output;
         let Output {
             write,
@@ -479,12 +479,12 @@ impl Driver {
             self.wal.rewrite((first.0..).map_while(entry).collect());
         }
         for envelope in messages.drain(..) {
-            facts::report_in(group, || facts::sent(&self.node, &envelope));
+            node_facts::report_in(group, || node_facts::sent(&self.node, &envelope));
             outbox.push(envelope);
         }
         for outcome in proposals.drain(..) {
             if outcome.fate == raft_core::Fate::Superseded {
-                facts::report_in(group, || facts::Fact::Superseded(outcome.first));
+                node_facts::report_in(group, || node_facts::Fact::Superseded(outcome.first));
             }
             self.state.proposals.on_outcome(outcome);
         }

@@ -186,7 +186,7 @@ pub use snapshot_failure::SnapshotFailure;
 pub use status::{FoundingWait, Joining, LogStatus, NodeStatus, Stall};
 pub use telemetry::events::{Events, NodeEvent};
 #[doc(hidden)]
-pub use telemetry::facts::Fact;
+pub use telemetry::node_facts::Fact;
 pub use unfit::{Unfit, VoterFitness};
 pub use version_rule::VersionRule;
 pub use version_rule::holders::HoldReason;

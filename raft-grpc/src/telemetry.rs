@@ -2,6 +2,6 @@
 //! simulations.
 
 pub(crate) mod events;
-pub(crate) mod facts;
 pub(crate) mod meters;
+pub(crate) mod node_facts;
 pub(crate) mod trail;

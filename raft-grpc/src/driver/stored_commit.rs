@@ -13,7 +13,7 @@ use raft_core::{LogIndex, Node};
 use raft_wal::CommitSlot;
 
 use super::Driver;
-use crate::telemetry::facts::{self, Fact};
+use crate::telemetry::node_facts::{self, Fact};
 
 pub(crate) struct StoredCommit {
     slot: CommitSlot,
@@ -38,7 +38,7 @@ impl Driver {
             && commit.position.index > stored.index
         {
             let group = self.quiescence.is_some().then_some(self.group);
-            facts::report_in(group, || Fact::StoresCommit(commit));
+            node_facts::report_in(group, || Fact::StoresCommit(commit));
             stored.index = commit.position.index;
             stored.slot.store(commit);
         }

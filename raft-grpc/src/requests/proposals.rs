@@ -27,7 +27,7 @@ use crate::inbox::answers::Answers;
 use crate::inbox::pending::{
     Applied, Proposal, ProposalFailure, ProposalResult, Waiter, entry_bytes,
 };
-use crate::telemetry::facts::{self, Fact};
+use crate::telemetry::node_facts::{self, Fact};
 use crate::telemetry::trail;
 
 /// A round ends at these limits, so that it fits into each queue on its way, and into one turn.
@@ -159,7 +159,7 @@ impl Requests {
         let bytes = batch.iter().map(|submission| submission.command.len()).sum();
         let trail = trail::proposal_span(self.id, batch.len(), bytes);
         for submission in &*batch {
-            facts::report(|| Fact::Proposed(submission.command.clone()));
+            node_facts::report(|| Fact::Proposed(submission.command.clone()));
         }
 
         let sent = self.send_in_rounds(batch, &mut begin, timeout).instrument(trail.clone()).await;
@@ -183,7 +183,7 @@ impl Requests {
                 if *why == NotApplied::ShuttingDown && self.missing_log.get().is_some() {
                     *why = NotApplied::LogMissing;
                 }
-                facts::report(|| Fact::NotApplied(command.clone()));
+                node_facts::report(|| Fact::NotApplied(command.clone()));
             }
             self.meters.record_proposal(took, outcome);
         }

@@ -21,8 +21,8 @@ use crate::version::Version;
 use crate::zone::Zone;
 
 mod correct;
+mod correct_rows;
 mod ended;
-mod false_score;
 mod hide;
 mod lifecycle;
 mod overwrite;

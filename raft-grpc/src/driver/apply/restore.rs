@@ -10,7 +10,7 @@ use raft_wal::SnapshotStore;
 use crate::common::saved_state;
 use crate::common::state_link::StateLink;
 use crate::error::{Fatal, catch_panic, is_disk_full_error};
-use crate::telemetry::facts::{self, Fact};
+use crate::telemetry::node_facts::{self, Fact};
 
 /// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
 pub(super) fn restore<S: StateMachine>(
@@ -36,7 +36,7 @@ pub(super) fn restore<S: StateMachine>(
         // The state machine has read only a part of the snapshot and takes it for the whole.
         return Err(refuse("a read failed, and the state machine took that for the end".into()));
     }
-    facts::report(|| Fact::Restored { position, timestamp: snapshot.base.timestamp });
+    node_facts::report(|| Fact::Restored { position, timestamp: snapshot.base.timestamp });
     raft_env::sim::observe(&restored);
     Ok(restored)
 }

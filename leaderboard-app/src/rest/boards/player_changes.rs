@@ -1,4 +1,4 @@
-//! Corrections: an administrator sets a score, and renames or removes a player.
+//! A moderator sets a player's score, removes the player, or renames the player.
 
 use std::sync::Arc;
 
