@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::false_score::explain_bounds;
+use super::corrections::explain_bounds;
 use super::names;
 use super::scores::{ParsedScore, Receipt};
 use super::view::{ALL, find_season, with_season_param};

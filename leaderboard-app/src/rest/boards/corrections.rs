@@ -1,4 +1,4 @@
-//! Takes one false score out of several rankings of a board, in one step.
+//! The route `…/corrections`: takes one false score out of several rankings of a board, in one step.
 
 use std::sync::Arc;
 
