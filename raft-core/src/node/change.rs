@@ -37,7 +37,8 @@ impl Node {
         if self.is_committed_as_non_voter() {
             return Err(ChangeRefusal::NotLeader { hint: None });
         }
-        let (now, index) = (self.membership(), self.configurations.current_index());
+        let current = self.membership();
+        let index = self.configurations.current_index();
         if let Some(transfer) = &leader.transfer {
             return Err(ChangeRefusal::Transferring { to: transfer.to });
         }
@@ -47,13 +48,13 @@ impl Node {
         if expected.is_some_and(|expected| expected != index) {
             return Err(ChangeRefusal::Stale { actual: index });
         }
-        if now.is_joint() || index > self.commit_index {
+        if current.is_joint() || index > self.commit_index {
             return Err(ChangeRefusal::InFlight { index });
         }
         if self.commit_index < leader.opening {
             return Err(ChangeRefusal::NoCommitInTermYet);
         }
-        if now.toward(target) == *now {
+        if current.toward(target) == *current {
             return Err(ChangeRefusal::NoChange);
         }
         let ready = target.voters().iter().filter(|&&id| self.is_caught_up(leader, id)).count();
@@ -71,9 +72,9 @@ impl Node {
         let ready = |peer: &Progress| {
             let lag = self.log.bytes_between(peer.match_index, self.commit_index);
             let knows_members = peer.match_index >= self.configurations.current_index();
-            let reachable = peer.match_index >= self.log.base().index && knows_members;
+            let needs_no_snapshot = peer.match_index >= self.log.base().index;
             let answers = peer.is_active(self.now, self.config.election_timeout);
-            answers && reachable && lag <= self.config.inflight_bytes_max
+            answers && needs_no_snapshot && knows_members && lag <= self.config.inflight_bytes_max
         };
         id == self.config.id || leader.peer(id).is_some_and(ready)
     }
@@ -157,9 +158,9 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let farewell = self.now.after(self.config.election_timeout);
+        let forget_at = self.now.after(self.config.election_timeout);
         for peer in &mut leader.peers {
-            peer.departing = peer.departing.map(|until| until.min(farewell));
+            peer.departing = peer.departing.map(|until| until.min(forget_at));
         }
         let membership = self.configurations.current();
         if membership.is_joint() {
@@ -223,21 +224,27 @@ impl Node {
         if self.config.promotion == Promotion::Manual {
             return;
         }
-        let (last, within) = (self.log.last().index, self.catch_up_timeout());
+        let last = self.log.last().index;
+        let within = self.catch_up_timeout();
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
         let learners = self.configurations.current().learners();
         let now = self.now;
-        let mut ready = leader.peers.iter_mut().filter_map(|peer| {
-            let learns = learners.binary_search(&peer.id).is_ok() && peer.is_active(now, within);
-            let loads = |applied| {
-                !is_apply_lag_within_limit(&self.log, self.commit_index, &self.config, applied)
-            };
-            let learns = learns && !peer.applied.is_some_and(loads);
-            (learns && peer.has_caught_up(last, now, within)).then_some(peer.id)
-        });
-        let Some(learner) = ready.next() else {
+        let lags = |applied| {
+            !is_apply_lag_within_limit(&self.log, self.commit_index, &self.config, applied)
+        };
+        let mut ready = None;
+        for peer in &mut leader.peers {
+            let is_eligible = learners.binary_search(&peer.id).is_ok()
+                && peer.is_active(now, within)
+                && !peer.applied.is_some_and(lags);
+            if is_eligible && peer.has_caught_up(last, now, within) {
+                ready = Some(peer.id);
+                break;
+            }
+        }
+        let Some(learner) = ready else {
             return;
         };
         let target = self.membership().with_voter(learner);

@@ -110,15 +110,15 @@ impl Node {
             }
             // The log may have only the first part of the run; the rest was superseded.
             let end = LogPosition::new(first.term, last.index.min(self.commit_index));
-            let reached = if self.log.contains(end) {
+            let committed = if self.log.contains(end) {
                 end
             } else {
                 self.log.find_conflict_by_term(end.index, first.term)
             };
             let fate = Fate::Committed;
-            self.proposal_outcomes.push(ProposalOutcome { first, last: reached, fate });
-            if reached < last {
-                let rest = LogPosition::new(first.term, reached.index.next());
+            self.proposal_outcomes.push(ProposalOutcome { first, last: committed, fate });
+            if committed < last {
+                let rest = LogPosition::new(first.term, committed.index.next());
                 self.proposals.push_front((rest, last));
             }
         }
@@ -156,21 +156,21 @@ impl Node {
         if self.handed_out == self.commit_index {
             return;
         }
-        let waiting = self.log.bytes_between(self.applied, self.handed_out);
-        let room = self.config.unapplied_bytes_max.saturating_sub(waiting);
+        let unapplied = self.log.bytes_between(self.applied, self.handed_out);
+        let room = self.config.unapplied_bytes_max.saturating_sub(unapplied);
         let from = self.handed_out.next();
-        if let Some(run) = self.log.last_batch_if_exact_range(from, self.commit_index, room) {
+        if let Some(batch) = self.log.last_batch_if_exact_range(from, self.commit_index, room) {
             self.handed_out = self.commit_index;
-            return out.push(run.clone());
+            return out.push(batch.clone());
         }
-        let next = self.log.get(from).map_or(0, Entry::size_bytes);
+        let next_bytes = self.log.get(from).map_or(0, Entry::size_bytes);
         // If nothing waits, one entry always goes out, however large.
-        if next > room && waiting > 0 {
+        if next_bytes > room && unapplied > 0 {
             return;
         }
-        for run in self.log.slices_in_range(from, self.commit_index, room) {
-            self.handed_out = LogIndex(self.handed_out.0 + run.len() as u64);
-            out.push(run);
+        for batch in self.log.slices_in_range(from, self.commit_index, room) {
+            self.handed_out = LogIndex(self.handed_out.0 + batch.len() as u64);
+            out.push(batch);
         }
     }
 }

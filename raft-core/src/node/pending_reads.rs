@@ -91,8 +91,8 @@ pub(super) struct MinIndexRead {
 }
 
 impl MinIndexRead {
-    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
-        forgetting.normalize_deadline(&mut self.until, Alarm::Other);
+    pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer) {
+        normalizer.normalize_deadline(&mut self.until, Alarm::Other);
     }
 }
 
@@ -123,9 +123,9 @@ impl FollowerReads {
         self.asked.as_ref().map_or(Instant::FAR_FUTURE, |asked| asked.retry_due)
     }
 
-    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
+    pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer) {
         if let Some(asked) = &mut self.asked {
-            forgetting.normalize_deadline(&mut asked.retry_due, Alarm::Heartbeat);
+            normalizer.normalize_deadline(&mut asked.retry_due, Alarm::Heartbeat);
         }
     }
 

@@ -197,7 +197,8 @@ impl Node {
     /// Repeats a request that may have been lost, or its answer. The same number is safe: the
     /// leader determined any answer to it after all its reads had begun.
     pub(super) fn retry_read_index(&mut self) {
-        let (now, later) = (self.now, self.now.after(self.config.heartbeat_interval));
+        let now = self.now;
+        let next_retry = now.after(self.config.heartbeat_interval);
         let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role
         else {
             return;
@@ -210,7 +211,7 @@ impl Node {
         let Some(asked) = reads.asked.as_mut().filter(|asked| asked.retry_due <= now) else {
             return;
         };
-        asked.retry_due = later;
+        asked.retry_due = next_retry;
         let (to, ticket, lease) = (leader.id, asked.ticket, asked.lease);
         self.send(to, Message::ReadIndex { ticket, lease });
     }
@@ -219,7 +220,8 @@ impl Node {
     pub(super) fn on_read_index(&mut self, from: NodeId, ticket: RequestId, lease: bool) {
         let asker = Requester::Follower { id: from, ticket };
         let max = self.config.waiting_reads_max;
-        let is_confirmed = lease && self.lease_holds() || self.read_request_completes_quorum(from);
+        let is_confirmed =
+            (lease && self.lease_holds()) || self.read_request_completes_quorum(from);
         let why = match &mut self.role {
             Role::Leader(leader) if leader.peer(from).is_none() => Ignored::NotAMember,
             Role::Leader(leader) if is_confirmed => {
@@ -273,7 +275,9 @@ impl Node {
             self.answer_read(Requester::Here(id), index.ok_or(ReadRefused::LeadershipLost));
         }
         // Without a round, no heartbeat has brought the commit index that these reads wait for.
-        if let Some(index) = index.filter(|_| self.config.read_requests_confirm) {
+        if self.config.read_requests_confirm
+            && let Some(index) = index
+        {
             self.learn_commit_index(index);
         }
     }
@@ -283,11 +287,11 @@ impl Leader {
     /// Drops the follower's earlier request. A follower has one at a time, which bounds the
     /// requests that wait here, whatever a peer sends.
     fn drop_previous_read_request(&mut self, follower: NodeId) {
-        let is_its = |read: &PendingRead| match read.asker {
+        let is_from_follower = |read: &PendingRead| match read.asker {
             Requester::Follower { id, .. } => id == follower,
             Requester::Here(_) => false,
         };
-        if let Some(place) = self.reads.iter().position(is_its) {
+        if let Some(place) = self.reads.iter().position(is_from_follower) {
             self.reads.remove(place);
         }
     }

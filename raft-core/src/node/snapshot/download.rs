@@ -21,10 +21,10 @@ const CHUNK_RETRIES_FORMER_LEADER: u32 = 2;
 
 /// Chunk timeout, as a multiple of the time that the previous chunk took. A chunk is at most twice
 /// as long as the previous one.
-const SLOWNESS: u32 = 4;
+const CHUNK_TIMEOUT_FACTOR: u32 = 4;
 
 /// The most election timeouts that the node waits for a chunk.
-const ANSWER_MAX: u32 = 100;
+const ELECTION_TIMEOUTS_MAX: u32 = 100;
 
 /// Pipelined chunks come in bursts, and the pause between two must not look like a loss. So each
 /// quick chunk lowers the expected wait only by this fraction.
@@ -186,7 +186,9 @@ impl Download {
         self.received += bytes.len() as u64;
         self.storing += 1;
         // Without pipelining, an acknowledgement that is still due would fetch this chunk again.
-        self.is_ack_due &= config.snapshot_window_bytes > 0;
+        if config.snapshot_window_bytes == 0 {
+            self.is_ack_due = false;
+        }
         self.adapt_chunk_timeout(now, config);
         self.last_progress = now;
         Ok(Incoming::Chunk { snapshot: self.snapshot.id(), offset, bytes })
@@ -236,21 +238,22 @@ impl Download {
                     0 => took,
                     _ => took.max(self.wait.saturating_sub(self.wait / WAIT_DECAY)),
                 };
-                self.wait * SLOWNESS
+                self.wait * CHUNK_TIMEOUT_FACTOR
             }
             Some(ChunkAttempts::Again) => self.chunk_timeout * 2,
             None => return,
         };
         let timeout = config.election_timeout;
-        self.chunk_timeout = chunk_timeout.clamp(timeout, timeout * ANSWER_MAX);
+        self.chunk_timeout = chunk_timeout.clamp(timeout, timeout * ELECTION_TIMEOUTS_MAX);
     }
 
     /// Notes that the storage has so many bytes.
     pub(super) fn on_stored(&mut self, now: Instant, bytes: u64) -> Stored {
         let is_answer = self.storing > 0;
         self.storing = self.storing.saturating_sub(1);
-        self.is_discarded |=
-            self.held.is_some_and(|held| bytes < held || is_answer && bytes == held);
+        if self.held.is_some_and(|held| bytes < held || (is_answer && bytes == held)) {
+            self.is_discarded = true;
+        }
         if self.is_discarded {
             // The remaining answers must not be taken for those of the next download.
             return if self.storing == 0 { Stored::Discarded } else { Stored::Unfinished };
@@ -266,11 +269,13 @@ impl Download {
         Stored::Unfinished
     }
 
-    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
-        forgetting.normalize_deadline(&mut self.ask_due, Alarm::Heartbeat);
+    pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
+        normalizer.normalize_deadline(&mut self.ask_due, Alarm::Heartbeat);
         let stall_timeout = timeout * CHUNK_RETRIES;
-        forgetting.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Other);
-        (self.wait, self.chunk_timeout) = (Duration::ZERO, timeout);
-        (self.runs_expected, self.run_end) = (0, 0);
+        normalizer.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Other);
+        self.wait = Duration::ZERO;
+        self.chunk_timeout = timeout;
+        self.runs_expected = 0;
+        self.run_end = 0;
     }
 }

@@ -38,7 +38,7 @@ impl Node {
             // The content is another one, but the earlier transfer still makes progress, so the
             // node keeps its chunks.
             Some(receiving) if !receiving.is_stalled(now, from) => {}
-            Some(_) | None if now < self.snapshots.takes_from => {}
+            Some(_) | None if now < self.snapshots.accepts_from => {}
             Some(_) | None => {
                 self.snapshots.abort_download();
                 self.snapshots.incoming.push(Incoming::Begin(snapshot.clone()));
@@ -92,8 +92,8 @@ impl Node {
     /// Notes how much of a snapshot the storage has.
     pub(in crate::node) fn on_snapshot_stored(&mut self, id: SnapshotId, bytes: u64) {
         let now = self.now;
-        let this = |receiving: &&mut Download| receiving.snapshot.id() == id;
-        let Some(receiving) = self.snapshots.receiving.as_mut().filter(this) else {
+        let has_id = |receiving: &&mut Download| receiving.snapshot.id() == id;
+        let Some(receiving) = self.snapshots.receiving.as_mut().filter(has_id) else {
             return self.report_ignored_input(None, Ignored::StaleSnapshot);
         };
         match receiving.on_stored(now, bytes) {

@@ -50,15 +50,16 @@ impl Pipeline {
         offset: u64,
         config: &Config,
     ) {
-        let continued =
-            self.transfer.take().filter(|it| it.snapshot == snapshot && it.acknowledged < offset);
-        let (next, window) = continued.map_or((offset, 0), |it| {
-            let horizon = config.election_timeout.saturating_mul(HORIZON);
-            let decayed = decay(it.window, now.since(it.acknowledged_at), horizon);
-            // However slow the answers are, pipelining must not send less than one chunk at a time does.
-            let kept = decayed.max(it.window.min(config.snapshot_chunk_bytes_max));
-            (it.next.max(offset), kept.saturating_add(offset - it.acknowledged))
-        });
+        let (next, window) = match self.transfer.take() {
+            Some(upload) if upload.snapshot == snapshot && upload.acknowledged < offset => {
+                let horizon = config.election_timeout.saturating_mul(HORIZON);
+                let decayed = decay(upload.window, now.since(upload.acknowledged_at), horizon);
+                // However slow the answers are, pipelining must not send less than one chunk at a time does.
+                let kept = decayed.max(upload.window.min(config.snapshot_chunk_bytes_max));
+                (upload.next.max(offset), kept.saturating_add(offset - upload.acknowledged))
+            }
+            Some(_) | None => (offset, 0),
+        };
         let window = window.min(self.window_max);
         self.transfer =
             Some(Upload { snapshot, acknowledged: offset, acknowledged_at: now, next, window });
@@ -86,9 +87,9 @@ impl Pipeline {
         }
     }
 
-    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
+    pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer) {
         if let Some(transfer) = &mut self.transfer {
-            forgetting.normalize_deadline(&mut transfer.acknowledged_at, Alarm::Other);
+            normalizer.normalize_deadline(&mut transfer.acknowledged_at, Alarm::Other);
         }
     }
 }

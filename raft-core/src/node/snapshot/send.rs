@@ -16,7 +16,8 @@ impl Node {
     /// A member that has told no window gets one chunk of a snapshot at a time.
     pub(in crate::node) fn track_peer_window(&mut self, peer: NodeId, bytes: u64) {
         let window = bytes.min(self.config.snapshot_window_bytes);
-        let (pipelines, members) = (&mut self.snapshots.pipelines, self.configurations.current());
+        let pipelines = &mut self.snapshots.pipelines;
+        let members = self.configurations.current();
         if pipelines.iter().any(|it| (it.to, it.window_max) == (peer, window)) {
             return;
         }
@@ -35,7 +36,7 @@ impl Node {
     ) {
         let mut bytes_max =
             self.config.snapshot_chunk_bytes_max.min(id.length.saturating_sub(offset));
-        let known = match &mut self.role {
+        let is_member = match &mut self.role {
             Role::Leader(Leader { peers, .. }) => {
                 let peer = peers.iter_mut().find(|peer| peer.id == from);
                 if let Some(ReplicationMode::Snapshot { held, .. }) =
@@ -51,7 +52,7 @@ impl Node {
             }
             _ => self.membership().contains(from),
         };
-        if !known {
+        if !is_member {
             return self.report_ignored_input(Some(from), Ignored::NotAMember);
         }
         if !self.snapshots.held.contains(id) || offset >= id.length {
