@@ -12,17 +12,18 @@ use crate::entry::Entry;
 /// whole run stays in memory as long as any part of it is in use.
 #[derive(Clone, Default)]
 pub struct Entries {
-    /// `None` in heartbeats, which then touch no reference count.
+    /// The allocation, of which this run is the part `start..end`. It is `None` in the empty run of
+    /// a heartbeat, so that heartbeats touch no reference count.
     shared: Option<Arc<[Entry]>>,
     start: usize,
     end: usize,
 }
 
 impl Entries {
-    /// A part of the run, by places from 0.
+    /// A part of the run. `range` counts from 0 like that of a slice, and holds no log indexes.
     ///
     /// # Panics
-    /// If the run does not have these places.
+    /// If `range` is reversed, or ends beyond the run.
     #[must_use]
     pub fn slice(&self, range: Range<usize>) -> Self {
         assert!(range.start <= range.end && range.end <= self.len(), "a part of the run");
@@ -110,6 +111,7 @@ impl<'de> serde::Deserialize<'de> for Entries {
 /// Committed entries, in order: shared runs, one after the other.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Committed {
+    /// No run is empty, which `is_empty` and `last` rely on.
     runs: Vec<Entries>,
 }
 

@@ -50,7 +50,7 @@ impl Entry {
     }
 
     /// The size of the entry for the byte limits of [`Config`](crate::Config): its payload and
-    /// [`ENTRY_OVERHEAD_BYTES`].
+    /// [`ENTRY_OVERHEAD_BYTES`]. A membership counts as 8 bytes for each member.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         let payload = match &self.payload {

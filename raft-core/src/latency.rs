@@ -1,17 +1,22 @@
 //! Estimates of latency, from which a node lengthens its timeouts. Safety depends on none of them.
+//!
+//! A `Stopwatch` takes samples, such as the time from a heartbeat to the answers of a majority. An
+//! `Estimate` follows the highest of the recent samples.
 
 use core::time::Duration;
 
 use crate::types::Instant;
 
-/// One sample raises an estimate to at most so many election timeouts, or to twice its value. A
-/// single late answer may come from a hang that is over.
+/// One sample raises an estimate to at most this many election timeouts, or to twice the estimate
+/// if that is more. The rise is limited because a single late answer may come from a hang that is
+/// already over.
 const FIRST_STEP_MAX: u32 = 4;
 
-/// No estimate exceeds so many election timeouts.
+/// No estimate exceeds this many election timeouts.
 const ESTIMATE_MAX: u32 = 16;
 
-/// How much an estimate falls with one lower sample.
+/// How much an estimate falls with one lower sample, though never below that sample. The
+/// discriminant is the divisor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Decay {
     /// By half, for timeouts that delay a failover.
@@ -44,10 +49,13 @@ impl Estimate {
     }
 }
 
-/// Estimates how long a rising number takes to reach a goal. Like TCP, it times one goal at a time.
+/// Measures how long a rising number takes to reach a goal, such as the commit index to reach a new
+/// entry. Like TCP's measurement of round trips, it times only one goal at a time.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Stopwatch {
+    /// The goal that is being timed, and when the timing began.
     running: Option<(u64, Instant)>,
+    /// The owner records the samples here: `stop_at` only returns them.
     pub(crate) estimate: Estimate,
 }
 
@@ -56,12 +64,13 @@ impl Stopwatch {
         self.running.is_some()
     }
 
-    /// Does nothing while it times another goal.
+    /// Begins to time `goal`, unless another goal is being timed.
     pub(crate) fn start(&mut self, goal: u64, now: Instant) {
         self.running.get_or_insert((goal, now));
     }
 
-    /// Returns the time that the goal took, if it is reached.
+    /// If the number has `reached` the goal, stops and returns the time that it took. Otherwise the
+    /// stopwatch keeps running.
     pub(crate) fn stop_at(&mut self, reached: u64, now: Instant) -> Option<Duration> {
         let (_, since) = self.running.take_if(|(goal, _)| *goal <= reached)?;
         Some(now.since(since))

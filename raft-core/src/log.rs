@@ -1,9 +1,23 @@
 //! The replicated log of one node (§5.3), and how much of it is on disk.
 //!
+//! The *base* is the last entry that a snapshot has replaced. All entries after it are in memory,
+//! most of them in *runs*: immutable, reference-counted batches, which messages, disk writes and
+//! the state machine share without a copy. Entries that are appended one by one collect in the
+//! *tail*. To *seal* the tail is to turn it into a run, which must happen before it is shared.
+//!
+//! For limits in bytes, think of all entries as laid end to end, since this `Log` was created. An
+//! *offset* is a place in that sequence. The size of a range of entries is the difference of two
+//! offsets, so byte counts cannot drift with truncations and compactions.
+//!
+//! The log does no I/O. The node takes the changes with `take_unwritten`, and hands them to its
+//! storage as a *write*. When the storage confirms the write, the node calls `set_durable_index`.
+//!
 //! Invariants, checked by [`Log::check_invariants`]:
-//! - indexes are contiguous from `base.index + 1`; terms never fall;
-//! - `durable ≤ written ≤ last`: the entries on disk, those handed out in a write, and all entries;
-//! - `durable` describes the log as it is *now*: a truncation lowers it, a receipt raises it.
+//! - Indexes are contiguous from `base.index + 1`, and terms never fall.
+//! - `durable ≤ written ≤ last`. These are the ends of the entries on disk, of those handed out in
+//!   a write, and of all entries.
+//! - `durable` refers to the current entries. A truncation lowers it, although the disk still holds
+//!   the removed ones.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,14 +30,14 @@ use crate::types::{LogIndex, LogPosition, Term, Timestamp};
 /// The most entries in one run after a restart.
 const RESTORED_RUN_MAX: usize = 256;
 
-/// The entries after `base`, all in memory: shared runs, then the entries appended since the last
-/// poll.
+/// The entries after `base`: first those in `runs`, then those in `tail`.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     base: LogPosition,
     base_timestamp: Timestamp,
-    /// Contiguous, none empty.
+    /// Each run follows on the one before, and none is empty.
     runs: VecDeque<Run>,
+    /// The offset at which the base ends, and the first entry begins.
     base_end: u64,
     /// The entries after the runs, which are not shared yet.
     tail: Vec<Entry>,
@@ -42,8 +56,7 @@ struct Run {
     /// The index of the first entry, for searches.
     first: LogIndex,
     entries: Entries,
-    /// The bytes of all entries up to the end of this run, since the log was built. Differences of
-    /// these sums are exact, so byte counts cannot drift.
+    /// The offset at which the last entry ends.
     end: u64,
 }
 
@@ -58,7 +71,7 @@ impl Run {
 pub(crate) struct AppendMatch {
     /// How many of them the log already has.
     pub(crate) known: usize,
-    /// The first index at which the log has another entry, if any.
+    /// The first index at which the log has an entry of another term, if any.
     pub(crate) conflict: Option<LogIndex>,
 }
 
@@ -81,12 +94,14 @@ impl Log {
             truncated: None,
             durable: base.index,
         };
-        // Runs are short, so that a compaction frees memory before all restored entries are
-        // compacted.
+
+        // A compaction frees whole runs, and copies what remains of the run that it cuts. Short
+        // runs keep that copy small.
         let mut entries = entries.into_iter().peekable();
         while entries.peek().is_some() {
             log.append_batch(entries.by_ref().take(RESTORED_RUN_MAX).collect());
         }
+
         log.written = log.last.index;
         log.durable = log.written;
         log
@@ -133,7 +148,7 @@ impl Log {
         LogIndex(self.last.index.0 - self.tail.len() as u64)
     }
 
-    /// The number of the run that holds `index`; there must be one.
+    /// The place in `runs` of the run that holds `index`. There must be such a run.
     fn find_run_containing(&self, index: LogIndex) -> usize {
         // Most lookups are near the end: entries that were just appended, committed or applied.
         let near = (0..self.runs.len()).rev().take(4).find(|&at| self.runs[at].first <= index);
@@ -165,9 +180,12 @@ impl Log {
     }
 
     /// The last entry at or before `index` whose term is at most `term`, or the base if there is
-    /// none: two logs cannot agree after it (§5.3).
+    /// none. Terms never fall, so a log that has `term` at `index` cannot agree with this one on
+    /// any entry between that one and `index` (§5.3).
     pub(crate) fn find_conflict_by_term(&self, index: LogIndex, term: Term) -> LogPosition {
         let index = index.min(self.last.index);
+
+        // The entries are sorted by term, so binary searches find the last one up to `term`.
         let last_in_runs = match self.runs.partition_point(|run| run.entries[0].term <= term) {
             0 => self.base.index,
             run_count => {
@@ -179,6 +197,7 @@ impl Log {
         let tail_count = self.tail.partition_point(|entry| entry.term <= term);
         let last_up_to_term =
             if tail_count > 0 { self.tail[tail_count - 1].index } else { last_in_runs };
+
         self.get(index.min(last_up_to_term)).map_or(self.base, Entry::position)
     }
 
@@ -211,7 +230,7 @@ impl Log {
         }
     }
 
-    /// Not inlined, so that the check in `seal` is.
+    /// This is never inlined, so that `seal_tail` stays small enough to be inlined itself.
     #[inline(never)]
     fn seal_nonempty_tail(&mut self) {
         let entries = self.tail.drain(..).collect();
@@ -219,12 +238,12 @@ impl Log {
         self.runs.push_back(Run::new(entries, end));
     }
 
-    /// Bytes up to the end of the last run.
+    /// The offset at which the last run ends, and the tail begins.
     fn sealed_end_offset(&self) -> u64 {
         self.runs.back().map_or(self.base_end, |run| run.end)
     }
 
-    /// Compares `entries` with the log, which contains the entry before them.
+    /// Compares a leader's `entries` with the log. The log must contain the entry before them.
     pub(crate) fn match_entries(&self, entries: &[Entry]) -> AppendMatch {
         let known = entries.iter().take_while(|entry| self.contains(entry.position())).count();
         let first_unknown = entries.get(known).map(|entry| entry.index);
@@ -238,6 +257,7 @@ impl Log {
         if from <= self.base.index || from > self.last.index {
             return;
         }
+
         self.seal_tail();
         let cut_run = self.find_run_containing(from);
         self.runs.truncate(cut_run + 1);
@@ -249,6 +269,8 @@ impl Log {
             }
         }
         self.last = self.last_entry().map_or(self.base, Entry::position);
+
+        // The disk needs a truncation only for entries that a write has handed out.
         if from <= self.written {
             self.written = from.prev();
             self.truncated = Some(self.truncated.map_or(from, |earlier| earlier.min(from)));
@@ -263,23 +285,28 @@ impl Log {
         self.seal_tail();
         let Some(entry) = self.get(to) else { return };
         let (base, timestamp) = (entry.position(), entry.timestamp);
+
         self.base_end = self.end_offset_of(to);
         self.runs.drain(..self.find_run_containing(to));
         if let Some(run) = self.runs.front_mut() {
             let gone = index_distance(run.first, to) + 1;
-            // A slice would keep the commands of the whole run in memory.
+            // The rest is copied, because a slice would keep the whole run's commands in memory.
             run.entries = run.entries[gone..].to_vec().into();
             run.first = to.next();
             if run.entries.is_empty() {
                 self.runs.pop_front();
             }
         }
+
         self.base = base;
         self.base_timestamp = timestamp;
     }
 
-    /// Replaces the whole log by a snapshot (§7). The old log stays durable up to `agreed`: after a
-    /// crash the storage finds either that log or the snapshot.
+    /// Replaces the whole log by a snapshot that ends at `base` (§7), and is not on disk yet.
+    ///
+    /// The old log agrees with the snapshot up to `agreed`. What was durable of that part still
+    /// counts as durable, because after a crash the storage finds either the old log or the
+    /// snapshot. So `durable` lies before the base until the snapshot is stored.
     pub(crate) fn reset(&mut self, base: LogPosition, timestamp: Timestamp, agreed: LogIndex) {
         debug_assert!(base.index >= self.last().index || !self.contains(base));
         self.seal_tail();
@@ -296,10 +323,14 @@ impl Log {
     /// The index up to which entries can be compacted, so that the remaining ones up to `to` have
     /// at most `bytes_max` bytes.
     pub(crate) fn compaction_limit(&self, to: LogIndex, bytes_max: u64) -> LogIndex {
+        // Every entry that begins before this offset has to go.
         let limit = self.end_offset_of(to).saturating_sub(bytes_max);
         if limit <= self.base_end {
             return self.base.index;
         }
+
+        // The last of these is the first entry that ends at `limit` or later. If that is in the
+        // tail, only the runs can go: the tail has not been written yet.
         let cut_run = self.runs.partition_point(|run| run.end < limit);
         let gone = match self.runs.get(cut_run) {
             Some(run) => LogIndex(run.first.0 + count_entries_within_bytes(run, limit - 1) as u64),
@@ -352,7 +383,8 @@ impl Log {
         }
     }
 
-    /// The last run, if it is exactly these entries and fits. A node that keeps up needs no other.
+    /// The last run, if it has exactly the entries from `from` to `to`, and at most `bytes_max`
+    /// bytes. This is the fast path: a node that keeps up asks only for its newest entries.
     pub(crate) fn last_batch_if_exact_range(
         &self,
         from: LogIndex,
@@ -368,7 +400,8 @@ impl Log {
         (run.end - begin <= bytes_max).then_some(&run.entries)
     }
 
-    /// As `slice`, but run by run, without copying.
+    /// The same entries as `slice` returns, but as one piece of each run, without copying. The tail
+    /// must be sealed.
     pub(crate) fn slices_in_range(
         &self,
         from: LogIndex,
@@ -379,10 +412,12 @@ impl Log {
         let to = to.min(self.last.index);
         let has_entries = from > self.base.index && from <= to;
         let first_run = if has_entries { self.find_run_containing(from) } else { self.runs.len() };
+        // An entry fits into `bytes_max` if it ends at or before this offset.
         let limit = self.runs.get(first_run).map_or(0, |run| {
             let begin = run.end - total_bytes(&run.entries[index_distance(run.first, from)..]);
             begin.saturating_add(bytes_max)
         });
+
         let mut next = from;
         let mut runs = first_run..self.runs.len();
         core::iter::from_fn(move || {
@@ -390,14 +425,17 @@ impl Log {
             if next > to {
                 return None;
             }
+
             let start = index_distance(run.first, next);
             let wanted = index_distance(next, to).saturating_add(1);
             let mut count = wanted.min(run.entries.len() - start);
             if run.end > limit {
                 let fits = count_entries_within_bytes(run, limit).saturating_sub(start);
+                // The very first entry is returned even if it is too large.
                 count = count.min(if next == from { fits.max(1) } else { fits });
                 runs = 0..0; // The later runs do not fit.
             }
+
             next = LogIndex(next.0 + count as u64);
             (count > 0).then(|| run.entries.slice(start..start + count))
         })
@@ -416,6 +454,8 @@ impl Log {
         self.end_offset_of(to).saturating_sub(self.end_offset_of(from))
     }
 
+    /// The offset at which the entry at `index` ends. An index outside of the log counts as the
+    /// base or as the last entry, whichever is nearer.
     fn end_offset_of(&self, index: LogIndex) -> u64 {
         if index >= self.last.index {
             return self.sealed_end_offset() + self.tail_bytes;
@@ -431,8 +471,8 @@ impl Log {
         run.end - total_bytes(&run.entries[index_distance(run.first, index) + 1..])
     }
 
-    /// Hashes the visible state. How the entries are divided into runs does not matter, nor do the
-    /// byte sums, only their differences.
+    /// Hashes the state that callers can observe. That excludes how the entries are divided into
+    /// runs, and the offsets, of which only differences are ever used.
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
         let Self {
             base,
@@ -458,7 +498,9 @@ impl Log {
         assert!(self.written <= last, "written {} last {last}", self.written);
         assert!(self.written >= self.base.index, "written {} base {}", self.written, self.base);
         assert_eq!(self.last_entry().map_or(self.base, Entry::position), self.last);
-        // Debug builds check after every step, which must not get slower as the log grows.
+
+        // Debug builds call this after every step of the node, and a step must not get slower as
+        // the log grows. So the entries of a long log are not counted.
         const COUNTED_RUNS_MAX: usize = 1000;
         if self.runs.len() <= COUNTED_RUNS_MAX {
             let count: usize = self.runs.iter().map(|run| run.entries.len()).sum();
@@ -468,7 +510,7 @@ impl Log {
     }
 }
 
-/// How many entries of the run end within `limit`.
+/// How many entries of the run end at or before the offset `limit`.
 fn count_entries_within_bytes(run: &Run, limit: u64) -> usize {
     let mut end = run.end - total_bytes(&run.entries);
     let fits = |entry: &&Entry| {
@@ -482,7 +524,7 @@ fn total_bytes(entries: &[Entry]) -> u64 {
     entries.iter().map(Entry::size_bytes).sum()
 }
 
-/// The distance from `from` to `to`; both are in memory, or one past the end.
+/// `to - from` as a number of entries, or 0 if `to` lies before `from`.
 fn index_distance(from: LogIndex, to: LogIndex) -> usize {
     usize::try_from(to.0.saturating_sub(from.0)).unwrap_or(usize::MAX)
 }

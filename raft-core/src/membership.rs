@@ -1,7 +1,14 @@
 //! The members of a cluster, and which sets of them are a majority (§5.2, §6).
 //!
-//! These are pure functions. During a joint phase every decision needs a majority of the old voters
-//! *and* of the new ones; learners never count.
+//! A change of several voters at once goes through a *joint phase*. Its configuration has two
+//! *halves*, the old (*outgoing*) voters and the new ones, and every decision needs a majority of
+//! each half. The *target* of a configuration is what remains without the outgoing half. Learners
+//! never count.
+//!
+//! A node's number does not identify it: a node that comes back with an empty disk has the same
+//! number, but has lost its votes and its log. So each data directory has a random id, the node's
+//! *directory* for short. A membership can record (*name*) the directory of each member, and an id
+//! of the whole cluster.
 
 #[cfg(feature = "serde")]
 pub(crate) mod lossless;
@@ -22,7 +29,8 @@ use crate::types::{DirectoryId, NodeId};
 /// these names a node can distinguish a member from a new node under the same number, and one
 /// cluster from another.
 ///
-/// Clones share the lists. This also keeps log entries small, few of which hold a membership.
+/// The lists are behind one pointer, and clones share them. This also keeps the type of a log entry
+/// small, which matters because few entries hold a membership.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Membership {
     lists: Arc<Lists>,
@@ -34,7 +42,7 @@ struct Lists {
     voters: Vec<NodeId>,
     outgoing: Vec<NodeId>,
     learners: Vec<NodeId>,
-    /// The known directories, in order of the members.
+    /// The known directories, sorted by node id. Only members have one, and each at most one.
     directories: Vec<(NodeId, DirectoryId)>,
     cluster: Option<DirectoryId>,
 }
@@ -147,14 +155,14 @@ impl Membership {
         named.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| named[at].1)
     }
 
-    /// Cluster id, if there is one: the directory id of the leader that first recorded it.
+    /// The id of the cluster, if one is recorded: the directory of the leader that recorded it.
     #[must_use]
     pub fn cluster(&self) -> Option<DirectoryId> {
         self.lists.cluster
     }
 
-    /// Records ids for the same members: the cluster id, and the directory ids that are not
-    /// recorded already. Ignores directories of other nodes.
+    /// The same members, with the id of the cluster and these directories recorded. An id that is
+    /// recorded already is never replaced. Directories of nodes that are not members are ignored.
     #[must_use]
     pub fn named(
         &self,
@@ -183,17 +191,18 @@ impl Membership {
         self.rebuild_keeping_directory_ids(self.new_voters_and_learners())
     }
 
-    /// These members with the names that they have in this configuration.
+    /// A membership of `lists`, with the cluster id and the directories that `self` records.
     fn rebuild_keeping_directory_ids(&self, lists: Lists) -> Self {
         Self::from(lists).named(self.lists.cluster, self.lists.directories.iter().copied())
     }
 
+    /// The lists of the target, without directories and cluster id.
     fn new_voters_and_learners(&self) -> Lists {
         let Lists { voters, outgoing: _, learners, .. } = &*self.lists;
         Lists { voters: voters.clone(), learners: learners.clone(), ..Lists::default() }
     }
 
-    /// The target with `id` as a voter, promoted if it is a learner.
+    /// The [target](Self::target) with `id` as a voter, promoted if it is a learner.
     #[must_use]
     pub fn with_voter(&self, id: NodeId) -> Self {
         let mut target = self.new_voters_and_learners();
@@ -202,7 +211,7 @@ impl Membership {
         self.rebuild_keeping_directory_ids(target)
     }
 
-    /// The target with `id` as a learner, demoted if it is a voter.
+    /// The [target](Self::target) with `id` as a learner, demoted if it is a voter.
     ///
     /// # Errors
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
@@ -212,7 +221,7 @@ impl Membership {
         Ok(self.rebuild_keeping_directory_ids(target))
     }
 
-    /// The target without `id`.
+    /// The [target](Self::target) without `id`.
     ///
     /// # Errors
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
@@ -223,12 +232,14 @@ impl Membership {
         Ok(self.rebuild_keeping_directory_ids((*rest.lists).clone()))
     }
 
-    /// Next step of a membership change: the next configuration to append on the way from this one
-    /// to `target`, neither of them joint. It is the target itself if at most one voter joins or
-    /// leaves, because then every majority of one overlaps every majority of the other (thesis
-    /// §4.1); else it is the joint one (§6). A member keeps the directory that is named here: a
-    /// node with another directory is another member, and can only replace the first after that has
-    /// left.
+    /// The next configuration to append on the way from this one to `target`. Neither of the two
+    /// may be joint.
+    ///
+    /// If at most one voter joins or leaves, the result is `target` itself, because then every old
+    /// majority overlaps every new one (thesis §4.1). Otherwise it is the joint configuration (§6).
+    ///
+    /// If both name a directory for a member, the one in `self` stays. A node with another
+    /// directory is another member, and can take the number only after the first has left.
     #[doc(alias = "joint consensus")]
     #[must_use]
     pub fn toward(&self, target: &Self) -> Self {
@@ -237,6 +248,7 @@ impl Membership {
         };
         let joined = missing_in(&target.lists.voters, &self.lists.voters);
         let left = missing_in(&self.lists.voters, &target.lists.voters);
+
         let mut next = target.new_voters_and_learners();
         if joined + left > 1 {
             next.outgoing.clone_from(&self.lists.voters);
@@ -320,7 +332,7 @@ fn sorted_unique(ids: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
 
 #[cfg(feature = "serde")]
 impl serde::Serialize for Membership {
-    /// Three lists: the voters, those of before a change that is in progress, and the learners.
+    /// Writes three lists: the voters, the outgoing voters of a joint phase, and the learners.
     ///
     /// This form is for a status. It lacks the directories and the cluster, so it cannot be read
     /// back. To store or send a membership, put it in a [`LogBase`](crate::LogBase) or a

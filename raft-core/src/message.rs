@@ -3,6 +3,10 @@
 //!
 //! Every message travels in an [`Envelope`], whose `term` is always the sender's current and
 //! *durable* term. A pre-vote, too, carries that term, and asks about the one after it.
+//!
+//! Messages may be late or repeated, so an answer says what it answers. Votes and read indexes echo
+//! a [`RequestId`]. Answers to AppendEntries echo a [`Round`]: the number of a broadcast of
+//! heartbeats, by which a leader confirms that a majority still follows it.
 
 use core::fmt;
 
@@ -24,7 +28,8 @@ pub struct Envelope {
     pub to: NodeId,
     /// The sender's term, durable at the sender.
     pub term: Term,
-    /// The sender's disk epoch.
+    /// The sender's disk epoch, which rises when its disk has lost entries. What the sender
+    /// acknowledged in an earlier epoch does not count.
     #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
     pub disk_epoch: DiskEpoch,
     /// The message.
@@ -64,9 +69,9 @@ pub enum Message {
     },
     /// The answer to [`Message::AppendEntries`].
     AppendEntriesReply {
-        /// The latest round seen from this leader. It is 0 in an answer to a leader of an earlier
-        /// term, whose rounds have the same numbers as those of the current term and must not count
-        /// for them.
+        /// The latest round seen from this leader, or 0 in the answer to a request of an earlier
+        /// term. The sender of that request may lead the current term too, and rounds begin at 1 in
+        /// every term. So it would take an echo of the old round for a confirmation of a new one.
         round: Round,
         /// Whether the logs match.
         outcome: AppendOutcome,
@@ -114,26 +119,26 @@ pub enum Message {
     TimeoutNow,
 }
 
-/// Request id, unique over all boots of the requesting node. So the node never takes the reply to
-/// an earlier request, or to one from before a restart, for the reply to this one.
+/// The id of a request, unique over all boots of the requesting node. So the node never takes the
+/// reply to an earlier request, even one from before a restart, for the reply to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename = "QuestionId"))]
 pub struct RequestId {
-    /// Boot id of the node: its seed, new at every start.
+    /// Identifies one boot of the node. It is the node's random seed, which is new at every start.
     #[cfg_attr(feature = "serde", serde(rename = "life"))]
     pub boot_id: u64,
-    /// Sequence number of the request within that boot, from 1.
+    /// The sequence number of the request within that boot, from 1.
     pub number: u64,
 }
 
-/// A campaign for votes. The number distinguishes the campaigns of one node, also within one term.
+/// One campaign for votes. Its id distinguishes the campaigns of a node, even within one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Ballot {
     /// A binding vote or a pre-vote.
     pub kind: BallotKind,
-    /// The candidate's campaign.
+    /// The id that the candidate gave to this campaign.
     pub campaign: RequestId,
 }
 
@@ -146,8 +151,8 @@ pub enum BallotKind {
     PreVote,
     /// A vote for the envelope's term, which binds the voter (§5.2).
     Vote,
-    /// As [`BallotKind::Vote`], with the leader's consent: the voter does not wait until the leader
-    /// is silent (thesis §3.10, §4.2.3).
+    /// As [`BallotKind::Vote`], but the leader has asked the candidate to take over. So a voter
+    /// grants it even if it has just heard from that leader (thesis §3.10, §4.2.3).
     Transfer,
 }
 
@@ -204,7 +209,7 @@ impl fmt::Display for Envelope {
 }
 
 impl fmt::Display for RequestId {
-    /// Shows only the number: a transcript is about one boot, or marks where another begins.
+    /// Omits the boot id: a transcript of messages covers one boot, or marks where another begins.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.number)
     }

@@ -13,8 +13,9 @@ use crate::types::{DirectoryId, LogIndex, LogPosition, NodeId, Timestamp};
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Origin {
-    /// The sender's [directory](crate::Config::directory). Without one, it counts as the member
-    /// with its number.
+    /// The random id of the sender's [data directory](crate::Config::directory). It distinguishes a
+    /// member from a node that has the same number and a new disk. A sender that tells none is
+    /// taken to be the member with its number.
     pub directory: Option<DirectoryId>,
     /// The [id of the sender's cluster](crate::Node::cluster_id), if the sender knows it.
     pub cluster: Option<DirectoryId>,
@@ -24,12 +25,16 @@ pub struct Origin {
     /// The position and the timestamp of an entry that the sender knows to be committed. **It must
     /// be true.**
     ///
-    /// The receiver neither wins with a log that ends before that entry, nor votes for one, until it
-    /// restarts or commits under another leader. So old copies of disks cannot outvote the sender.
-    /// An only voter is exempt: no other node could lead, and its operator may have accepted the loss.
+    /// If a majority of nodes run on old copies of their disks, they could elect a leader that
+    /// lacks this entry. To prevent that, the receiver does not win an election with a log that
+    /// ends before the entry, and does not vote for such a log. This lasts until the receiver
+    /// restarts, or until a leader other than the sender tells it of a commit in the current term.
+    ///
+    /// The only voter of a cluster is exempt: no other node could lead, and its operator may have
+    /// accepted the loss.
     pub committed: Option<(LogPosition, Timestamp)>,
-    /// The sender's [`Config::snapshot_window_bytes`](crate::Config::snapshot_window_bytes). A wrong
-    /// value costs only speed.
+    /// The sender's [`Config::snapshot_window_bytes`](crate::Config::snapshot_window_bytes): how
+    /// much of a snapshot it accepts ahead of its requests. A wrong value costs only speed.
     pub snapshot_window_bytes: Option<u64>,
 }
 
@@ -47,7 +52,8 @@ pub(crate) fn ids_conflict(one: Option<DirectoryId>, other: Option<DirectoryId>)
 }
 
 impl Membership {
-    /// Whether the member with this number has another directory.
+    /// Whether the member `id` is recorded with a directory other than `directory`. This is false
+    /// if either is unknown.
     pub(crate) fn has_other_directory(&self, id: NodeId, directory: Option<DirectoryId>) -> bool {
         ids_conflict(self.directory(id), directory)
     }

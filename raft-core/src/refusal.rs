@@ -116,7 +116,8 @@ pub enum ChangeRefusal {
         /// The target.
         to: NodeId,
     },
-    /// The last change is not complete: its entry is not committed, or its joint phase has not ended.
+    /// The last change is not complete: its entry is not committed, or its joint phase has not
+    /// ended.
     InFlight {
         /// The index of the configuration in effect.
         index: LogIndex,
@@ -129,13 +130,14 @@ pub enum ChangeRefusal {
         /// The index of the configuration in effect.
         actual: LogIndex,
     },
-    /// The target is a joint configuration; only a leader itself may append those.
+    /// The requested configuration is a joint one. The leader derives those itself when needed.
     JointTarget,
-    /// The target is the configuration in effect.
+    /// The requested configuration is in effect already.
     NoChange,
-    /// The change would lose the quorum: no majority of the new voters answers now and lacks at
-    /// most [`Config::inflight_bytes_max`](crate::Config) of the log, so nothing could be committed
-    /// until one does. Add the new nodes as learners first, and let them catch up.
+    /// No majority of the new voters is ready, so after the change nothing could be committed until
+    /// one is. A voter is *ready* if it answers the leader, and lacks at most
+    /// [`Config::inflight_bytes_max`](crate::Config) of the log. Add the new nodes as learners
+    /// first, and let them catch up.
     WouldLoseQuorum {
         /// How many of the new voters are ready.
         ready: usize,
@@ -174,6 +176,8 @@ impl fmt::Display for ChangeRefusal {
 impl core::error::Error for ChangeRefusal {}
 
 /// The reason why a leadership transfer was refused. Nothing has changed.
+///
+/// The *target* is the node that is to lead. If the request names none, the leader chooses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TransferRefusal {
@@ -191,12 +195,14 @@ pub enum TransferRefusal {
     AlreadyLeads,
     /// The target is not a voter.
     NotAVoter,
-    /// The target has not answered for an election timeout; without a target, no voter has.
+    /// The target has not answered for an election timeout. If the request names no target, no
+    /// other voter has.
     NotAlive,
-    /// Apply lag: the target is still loading its state, and as a leader would keep every client
-    /// waiting. Without a target, all voters that answer are loading, and `to` has most of the log.
+    /// The target is still *loading*: its state machine is far behind the commit index, so as a
+    /// leader it would keep every client waiting. If the request names no target, all voters that
+    /// answer are loading.
     Loading {
-        /// The target, or the node with most of the log.
+        /// The target or, if the request names none, the voter that has most of the log.
         to: NodeId,
         /// The index up to which it has applied the log.
         applied: LogIndex,

@@ -10,32 +10,36 @@ use crate::snapshot::{LogBase, Snapshot};
 use crate::types::{DiskEpoch, INDEX_MAX, LogIndex, LogPosition, TERM_MAX, Term};
 use crate::write::HardState;
 
-/// Recovered state: what a node's storage has at boot, checked by [`Node::new`](crate::Node::new).
+/// What a node's storage has recovered at boot. [`Node::new`](crate::Node::new) checks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Restored {
-    /// The last vote record; the default before the first one.
+    /// The *vote record*: the term and the vote that were stored last, or the default if none were.
     pub hard_state: HardState,
-    /// The disk epoch of the node.
+    /// The disk epoch of the node, which rises each time that its disk loses entries.
     #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
     pub disk_epoch: DiskEpoch,
-    /// The base of the log. For a new cluster it has the initial members, the same on every node.
-    /// For a node that joins later it has the members that the operator named, without the node
-    /// itself.
+    /// The base of the log: the place just before `entries`, and the members as of there.
+    ///
+    /// For a new cluster it has the initial members, the same on every node. For a node that joins
+    /// later it has the members that the operator named, without the node itself.
     pub base: LogBase,
     /// The log after `base`: contiguous, terms that never fall.
     pub entries: Vec<Entry>,
     /// The newest snapshot, from which the state machine was restored. Its position is in the log,
     /// or is the base. A log that has been compacted needs one.
     pub snapshot: Option<Snapshot>,
-    /// Data loss bound: on a repaired disk, the last entry that may have been acknowledged and
-    /// lost; else the default. Until its log is as new as this, the node is degraded: it does not
-    /// campaign, and votes only for candidates whose log is.
+    /// If the repair of a damaged disk has dropped entries, the last entry that the node may have
+    /// acknowledged before. Otherwise it is the default.
+    ///
+    /// The lost entries may have counted towards a commit. So until its log is as up-to-date as
+    /// this position, the node is *degraded*: it does not campaign, and votes only for candidates
+    /// whose logs are that up-to-date.
     pub lost: LogPosition,
 }
 
 impl Restored {
-    /// Bootstrap state: a node that has never run, in a cluster that starts with these members.
+    /// The state of a node that has never run, in a cluster that starts with these members.
     #[must_use]
     pub fn empty(membership: Membership) -> Self {
         Self {
@@ -82,6 +86,7 @@ impl Restored {
             last = entry.position();
             snapshot_in_log |= snapshot == Some(last);
         }
+
         if last.index > INDEX_MAX {
             return Err(StartError::AbsurdIndex(last.index));
         }
@@ -91,6 +96,7 @@ impl Restored {
         if last.term > self.hard_state.term {
             return Err(StartError::TermAheadOfVote { last, term: self.hard_state.term });
         }
+
         match snapshot {
             None if base.index > LogIndex(0) => Err(StartError::NoSnapshot { base }),
             Some(snapshot) if !snapshot_in_log => Err(StartError::SnapshotOffLog { snapshot }),
@@ -99,8 +105,9 @@ impl Restored {
     }
 }
 
-/// What a node may store of its commit index, for [`Node::restore_commit`](crate::Node::restore_commit).
-/// Storing it is optional, and nothing has to wait for it.
+/// A commit index in the form in which a node may store it, and pass it to
+/// [`Node::restore_commit`](crate::Node::restore_commit) after a restart. Storing it is optional,
+/// and nothing has to wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DurableCommit {
     /// A committed entry that is durable in the node's own log.

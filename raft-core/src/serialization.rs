@@ -1,7 +1,8 @@
 //! The serialized forms of fields that `derive` cannot handle, for `#[serde(with)]`.
 //!
-//! Users store these forms. Binary formats go by the order of fields and variants, and others by
-//! their names, so neither may change in any type that has `Deserialize`.
+//! Users store serialized values. Binary formats identify fields and variants by their order, and
+//! other formats by their names. So neither the order nor the names may change in any type of this
+//! crate that has `Deserialize`.
 
 /// A number of 128 bits as 32 hexadecimal digits.
 pub(crate) mod hex {
@@ -20,8 +21,10 @@ pub(crate) mod hex {
     }
 }
 
-/// `Bytes` as a byte string. With the feature `serde` of `bytes`, tokio and every other user of
-/// that crate would wait for serde in a build.
+/// `Bytes` as a byte string.
+///
+/// The crate `bytes` offers this with its feature `serde`. But a feature applies to the whole
+/// build, so tokio and every other user of `bytes` could then be compiled only after serde.
 pub(crate) mod byte_string {
     use alloc::vec::Vec;
     use core::fmt;

@@ -16,7 +16,8 @@ use crate::types::{INDEX_MAX, LogIndex, LogPosition, NodeId, Term, Timestamp};
 /// The base of a log: the last entry that is not in it, and the state at that entry besides the
 /// state machine's (§7: last included index and term, latest configuration).
 ///
-/// The base of a complete log is the position `0@0` and the members that the cluster started with.
+/// The base of a log that was never compacted has index 0, term 0, and the members that the cluster
+/// started with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LogBase {
@@ -92,7 +93,7 @@ impl Snapshot {
     }
 }
 
-/// Chunk read request: asks the storage for a chunk of a snapshot, for a peer. Answer it with
+/// A request to the storage to read a chunk of a snapshot, for a peer. Answer it with
 /// [`Input::ChunkRead`](crate::Input::ChunkRead).
 #[doc(alias = "ChunkReadRequest")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -107,7 +108,7 @@ pub struct ChunkOrder {
     pub bytes_max: u64,
 }
 
-/// Snapshot download step: a request to the storage about a snapshot that this node receives. The
+/// A step of a download: a request to the storage about a snapshot that this node receives. The
 /// storage answers each with how much of the snapshot it then holds
 /// ([`Input::SnapshotHeld`](crate::Input::SnapshotHeld)), except [`Incoming::Abandon`], which has
 /// no answer.
@@ -158,6 +159,8 @@ impl RetainedSnapshots {
         self.0.iter().any(|snapshot| snapshot.id() == id)
     }
 
+    /// Adds the newest snapshot. It replaces one with the same index, because the storage may have
+    /// rewritten that snapshot with other bytes for the same state.
     pub(crate) fn push(&mut self, snapshot: Snapshot) {
         debug_assert!(snapshot.index() >= self.newest_index());
         self.0.retain(|held| held.index() < snapshot.index());

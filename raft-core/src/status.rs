@@ -59,9 +59,11 @@ pub struct Status {
     pub commit: LogIndex,
     /// The greatest index that its state machine has reported as applied.
     pub applied: LogIndex,
-    /// No apply lag: whether the state machine has applied all committed entries, except as many as
-    /// may always be in flight. While it restores a snapshot, or applies a long log, this node lets
-    /// others lead if it can.
+    /// Whether its state machine has caught up with the commit index. A busy node always lags a
+    /// little, so it may lack as many entries as may be in flight to a peer.
+    ///
+    /// This is false while the node restores a snapshot, or applies a long log. It then lets other
+    /// nodes lead if it can.
     pub loaded: bool,
     /// The last entry that is no longer in the log (§7).
     pub base: LogPosition,
@@ -69,7 +71,8 @@ pub struct Status {
     pub snapshot: Option<SnapshotId>,
     /// The members of the cluster, as of its last entry.
     pub membership: Membership,
-    /// The index of the entry that brought them, which a conditional change expects.
+    /// The index of the entry that brought these members. A request for a change can name it, to be
+    /// refused if the members have changed since.
     pub membership_index: LogIndex,
     /// The target of this leader's transfer, if one is in progress.
     pub transferring_to: Option<NodeId>,
@@ -90,10 +93,10 @@ pub struct PeerStatus {
     pub next_index: LogIndex,
     /// Whether it answered within the last election timeout, or two round trips if that is longer.
     pub recently_active: bool,
-    /// Apply lag: the applied index of the peer, if its state machine is known to lag behind the
-    /// log.
+    /// The index that it has applied, if its state machine is known to lag too far behind to count
+    /// as [loaded](Status::loaded).
     pub loading: Option<LogIndex>,
-    /// Replication state: how the leader sends to it.
+    /// How the leader sends to it.
     #[cfg_attr(feature = "serde", serde(rename = "pace"))]
     pub replication_state: ReplicationState,
 }
@@ -114,7 +117,7 @@ impl PeerStatus {
     }
 }
 
-/// Replication state: how a leader sends to a peer (§5.3, §7).
+/// How a leader sends to a peer (§5.3, §7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "kebab-case"))]
 pub enum ReplicationState {

@@ -1,6 +1,6 @@
 //! The basic types of the protocol: ids, terms, log positions and times.
 //!
-//! Each is a newtype, so that no signature holds two bare integers side by side. Logs, golden
+//! Each is a newtype, so that no signature holds two bare integers side by side. Logs, test
 //! scripts, docs and panics all use their `Display` notation: `n1` is a node, `4@2` is the entry at
 //! index 4 of term 2.
 
@@ -71,9 +71,8 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// Disk epoch: the number of the disk that a node runs on. A disk that lost entries which the node
-/// had acknowledged (a repaired log) begins a new disk epoch, higher than all before: what the
-/// node acknowledged in an earlier one no longer counts.
+/// A number that rises when a node's disk loses entries that the node had acknowledged, as in the
+/// repair of a damaged log. What the node acknowledged in an earlier disk epoch does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename = "Incarnation"))]
@@ -85,10 +84,14 @@ impl fmt::Display for DiskEpoch {
     }
 }
 
-/// Data directory id: a random number, drawn when the directory of a node's log was created. With
-/// the [`NodeId`] it identifies a member: a node that comes back with an empty directory has lost
-/// its votes and its log, and is a new member under an old number. Never zero. A cluster id has
-/// this type, too.
+/// The id of a node's data directory: a random number, never zero, that is drawn when the directory
+/// is created.
+///
+/// Together with the [`NodeId`] it identifies a member. A node that comes back with an empty
+/// directory has lost its votes and its log, and is a new member under an old number.
+///
+/// The id of a cluster has this type too, because a new cluster takes the directory id of one of
+/// its first leaders.
 #[doc(alias = "ClusterId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DirectoryId(NonZeroU128);
@@ -103,8 +106,8 @@ impl DirectoryId {
         }
     }
 
-    /// The id of a cluster that is restored from a backup with this digest. Like the version bits of
-    /// a UUID, its last bytes distinguish it from the random id of a cluster that began empty.
+    /// The id of a cluster that is restored from a backup with this digest. Like the version bits
+    /// of a UUID, its last bytes distinguish it from the random id of a cluster that began empty.
     #[must_use]
     pub const fn of_restored_cluster(digest: u128) -> Self {
         match Self::new(digest & !Self::KIND | Self::RESTORED) {
@@ -113,15 +116,16 @@ impl DirectoryId {
         }
     }
 
-    /// Whether this is the id of a lineage that was restored from a backup.
+    /// Whether this is the id of a cluster that was restored from a backup.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_restored(self) -> bool {
         self.get() & Self::KIND == Self::RESTORED
     }
 
+    /// The mask of the last six bytes, which hold `RESTORED` in the id of a restored cluster.
     const KIND: u128 = 0xffff_ffff_ffff;
-    const RESTORED: u128 = 0x6261_636b_7570; // "backup"
+    const RESTORED: u128 = 0x6261_636b_7570; // "backup" in ASCII.
 
     /// The number, never 0.
     #[must_use]
@@ -159,7 +163,7 @@ pub struct Term(pub u64);
 
 impl Term {
     /// The term after this one. It saturates at the end of the range, which no correct cluster
-    /// reaches: nodes refuse terms that jump long before (see
+    /// reaches, because nodes ignore a message whose term is absurdly high (see
     /// [`Ignored::AbsurdTerm`](crate::Ignored)).
     #[must_use]
     pub const fn next(self) -> Self {
@@ -236,7 +240,8 @@ impl fmt::Display for LogPosition {
 
 /// A moment of the caller's monotonic clock, in nanoseconds from an origin that the caller chose.
 ///
-/// Only differences matter. A node treats a moment earlier than one it has seen as the latest one.
+/// Only differences matter. A node's clock never goes back: if it is given a moment earlier than
+/// the latest that it has seen, it uses that latest one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
