@@ -1,6 +1,14 @@
-//! Membership changes (§6, thesis §4): `change_membership` appends a configuration, which takes
-//! effect at once. Where two majorities might not overlap, it is a joint one; when that is
-//! committed, the leader, this one or the next, appends the target.
+//! Membership changes (§6, thesis §4). The caller names a *target*: the voters and the learners,
+//! which get the log but have no vote. The leader appends a *configuration*, an entry that lists
+//! the members and takes effect at once.
+//!
+//! If at most one voter joins or leaves, the old and the new majorities overlap, and that
+//! configuration is the target itself. Otherwise it is a *joint* one, which needs a majority of
+//! both the old and the new voters. When the joint configuration is committed, the leader, this one
+//! or the next, appends the target.
+//!
+//! The node that accepted a change reports its *fate* to the caller: committed, superseded by
+//! another leader's entries, or unknown.
 
 use alloc::vec::Vec;
 
@@ -16,16 +24,19 @@ use crate::progress::Progress;
 use crate::refusal::ChangeRefusal;
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, Timestamp};
 
-/// A change that was accepted here, until its fate is known, even if this node no longer leads.
+/// A change that this node accepted and whose fate is not known yet. The node keeps it even if it
+/// no longer leads.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct PendingChange {
     /// The position of the first configuration on the way to the target.
     entered: LogPosition,
-    /// Whether that configuration is committed, but the joint phase has not ended.
+    /// Whether that configuration is a joint one and committed, so that only the target is missing.
     begun: bool,
 }
 
 impl Node {
+    /// Checks whether this node can begin a change to `target`. If `expected` is given, the current
+    /// configuration must be the entry at that index.
     pub(super) fn check_membership_change(
         &self,
         target: &Membership,
@@ -37,6 +48,7 @@ impl Node {
         if self.is_committed_as_non_voter() {
             return Err(ChangeRefusal::NotLeader { hint: None });
         }
+
         let current = self.membership();
         let index = self.configurations.current_index();
         if let Some(transfer) = &leader.transfer {
@@ -51,12 +63,17 @@ impl Node {
         if current.is_joint() || index > self.commit_index {
             return Err(ChangeRefusal::InFlight { index });
         }
+        // `opening` is the first entry of this term. Until it is committed, a deposed leader could
+        // still win with an uncommitted configuration that this leader has never seen.
         if self.commit_index < leader.opening {
             return Err(ChangeRefusal::NoCommitInTermYet);
         }
         if current.toward(target) == *current {
             return Err(ChangeRefusal::NoChange);
         }
+
+        // The new configuration takes effect at once, so a majority of its voters must be able to
+        // commit at once.
         let ready = target.voters().iter().filter(|&&id| self.is_caught_up(leader, id)).count();
         let needed = target.voters().len() / 2 + 1;
         if ready < needed {
@@ -65,9 +82,10 @@ impl Node {
         Ok(())
     }
 
-    /// Whether commits and elections can rely on this node at once. It answers; the entries that it
-    /// lacks can all be in flight at once; and it has the entry that made it a learner, without
-    /// which it may have no vote.
+    /// Whether commits and elections can rely on the node `id` at once. A peer must answer, and the
+    /// committed entries that it lacks must be in this log and few enough to be in flight together.
+    /// It must also have the current configuration: a node that has joined may have no vote until
+    /// its log names it.
     fn is_caught_up(&self, leader: &Leader, id: NodeId) -> bool {
         let ready = |peer: &Progress| {
             let lag = self.log.bytes_between(peer.match_index, self.commit_index);
@@ -89,6 +107,8 @@ impl Node {
         self.append_membership(timestamp, step)
     }
 
+    /// Appends a configuration. Timestamps never fall along the log, so `Timestamp(0)` stands for
+    /// the timestamp of the last entry.
     fn append_membership(&mut self, timestamp: Timestamp, membership: Membership) -> LogPosition {
         let entry = Entry {
             index: self.log.last().index.next(),
@@ -102,16 +122,20 @@ impl Node {
     }
 
     pub(super) fn track_membership_change(&mut self, entered: LogPosition) {
-        // All earlier changes are decided, because an entry of this term is committed.
+        // A change is accepted only when an entry of this term and the current configuration are
+        // committed. That has decided all earlier changes.
         debug_assert!(self.change.is_none());
         self.change = Some(PendingChange { entered, begun: false });
     }
 
-    /// After a change of members, a leader begins to replicate to the new ones. It tells removed
-    /// members of their removal for an election timeout.
+    /// Brings the leader's peers, and `disks`, into line with a new configuration. `disks` records
+    /// which disk each other node was last known to have.
     ///
-    /// A member that was removed and added again may be another node with the same number: nothing
-    /// that the former one acknowledged counts for it.
+    /// The leader begins to replicate to new members. A removed member stays a peer, marked as
+    /// `departing`, so that it learns of its removal.
+    ///
+    /// A member that was removed and added again may be another node with the same id. So nothing
+    /// that the former one acknowledged counts for it, and its disk is forgotten.
     pub(super) fn reconcile_peers(&mut self) {
         self.reset_replaced_peers();
         let members: Vec<NodeId> = self.configurations.current().nodes().collect();
@@ -119,6 +143,7 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return disks.retain(|disk| members.contains(&disk.id));
         };
+
         let last = self.log.last().index;
         for &id in members.iter().filter(|&&id| id != self.config.id) {
             let mut added = Progress::new(id, last, self.now);
@@ -131,8 +156,10 @@ impl Node {
             disks.retain(|disk| disk.id != id);
         }
         leader.peers.sort_unstable_by_key(|peer| peer.id);
+
         for peer in &mut leader.peers {
             if peer.departing.is_none() && !members.contains(&peer.id) {
+                // `advance_membership_change` sets the real deadline when the removal is committed.
                 peer.departing = Some(Instant::FAR_FUTURE);
             }
         }
@@ -146,12 +173,15 @@ impl Node {
         }
     }
 
-    /// After the commit index has risen, reports the fate of a change, limits how long removed
-    /// members are told, and ends a joint phase that is committed.
+    /// Takes the next steps of a change after the commit index has risen. It reports the fate of
+    /// the change, sets the time at which removed members are forgotten, and appends the target
+    /// once a joint configuration is committed.
     pub(super) fn advance_membership_change(&mut self) {
         self.resolve_membership_change();
-        // The voters may have changed, so a majority may have confirmed already.
+        // The voters may have changed, and a majority of the new ones may have confirmed this
+        // leader for the waiting reads already.
         self.answer_confirmed_reads();
+
         if !self.is_configuration_committed() {
             return;
         }
@@ -162,6 +192,7 @@ impl Node {
         for peer in &mut leader.peers {
             peer.departing = peer.departing.map(|until| until.min(forget_at));
         }
+
         let membership = self.configurations.current();
         if membership.is_joint() {
             let target = membership.target();
@@ -169,8 +200,8 @@ impl Node {
         }
     }
 
-    /// Whether the current configuration is committed, and an entry of this leader's term as well.
-    /// Until then, another leader may have to take the next step.
+    /// Whether this node leads, and both the current configuration and an entry of its own term are
+    /// committed. Until then, another leader may have to take the next step of the change.
     pub(super) fn is_configuration_committed(&self) -> bool {
         let index = self.configurations.current_index();
         let Role::Leader(leader) = &self.role else { return false };
@@ -183,6 +214,8 @@ impl Node {
         self.is_configuration_committed() && !self.membership().is_voter(self.config.id)
     }
 
+    /// Reports the fate of the pending change, if the commit index decides it. A change through a
+    /// joint configuration counts as committed only when its target is.
     fn resolve_membership_change(&mut self) {
         let Some(PendingChange { entered, begun }) = self.change else {
             return;
@@ -190,6 +223,9 @@ impl Node {
         if entered.index > self.commit_index && !self.can_never_commit(entered) {
             return;
         }
+
+        // The committed log has either the change's first configuration, or entries that exclude
+        // it.
         let fate = if begun || self.log.contains(entered) {
             let (_, committed) = self.configurations.membership_at(self.commit_index);
             if committed.is_joint() {
@@ -212,14 +248,15 @@ impl Node {
         if entered.index > snapshot.index || begun {
             return; // The entries committed after the snapshot decide this change.
         }
-        // The change follows on a committed entry of its own term, so the snapshot's last entry is
-        // no older. Unlike for a proposal, its term shows nothing.
+        // A proposal is known to be superseded if its term is later than the snapshot's. That
+        // cannot happen to a change: it follows a committed entry of its own term, so the
+        // snapshot's last entry is at least of that term.
         self.change = None;
         self.change_outcomes.push(ChangeOutcome { change: entered, fate: Fate::Unknown });
     }
 
-    /// Makes a learner that has caught up a voter, if that is configured (thesis §4.2.1). It
-    /// promotes one at a time: the next one must wait until this change is complete.
+    /// Makes a learner a voter when it has caught up, if promotion is automatic (thesis §4.2.1).
+    /// It promotes one learner at a time: the next one must wait until this change is complete.
     pub(super) fn promote_learners(&mut self) {
         if self.config.promotion == Promotion::Manual {
             return;
@@ -229,6 +266,8 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
+
+        // A learner must keep up with the log, and its state machine must not lag far behind.
         let learners = self.configurations.current().learners();
         let now = self.now;
         let lags = |applied| {
@@ -247,6 +286,7 @@ impl Node {
         let Some(learner) = ready else {
             return;
         };
+
         let target = self.membership().with_voter(learner);
         if self.check_membership_change(&target, None).is_ok() {
             self.events.push(Event::Promoting { learner });

@@ -1,4 +1,10 @@
-//! The commit index (§5.3, §5.4.2, Figure 8), and the proposals and reads that wait for it.
+//! The commit index (§5.3, §5.4.2, Figure 8), and what follows when it rises: the node reports the
+//! fate of proposals, and *hands out* committed entries to its caller, which applies them.
+//!
+//! The *fate* of a proposed entry is committed, superseded (it can never be committed), or unknown.
+//! A node tracks its proposals even after it has stopped leading. It keeps them in *runs*:
+//! consecutive entries of one term, given by their first and last position. A position is an index
+//! with its term.
 
 use super::Node;
 use super::role::{FollowerState, Role};
@@ -10,8 +16,9 @@ use crate::restored::DurableCommit;
 use crate::types::{LogIndex, LogPosition};
 
 impl Node {
-    /// The commit index, as far as it is not ahead of the durable log. `None` while the term, or a
-    /// snapshot that replaces the log, is on its way to the disk.
+    /// The commit index, or the end of the durable log if that is lower. A caller may store it for
+    /// [`restore_commit`](Self::restore_commit). `None` while the term, or a snapshot that replaces
+    /// the log, is on its way to the disk.
     #[must_use]
     pub fn durable_commit(&self) -> Option<DurableCommit> {
         let index = self.commit_index.min(self.log.durable_index());
@@ -20,9 +27,9 @@ impl Node {
         self.outbox.is_durable(self.hard_state).then_some(DurableCommit { position, term })
     }
 
-    /// Tells a new node what an earlier run on the same log knew to be committed. It then hands those
-    /// entries out without a leader, and lets no leader replace them. Does nothing if the log lacks
-    /// that entry or that term, as after a repair.
+    /// Tells a newly started node what it knew to be committed before its restart. It then hands
+    /// those entries out without a leader, and lets no leader replace them. Does nothing if the log
+    /// lacks that entry, or the node's term is below `term`, as after a repair.
     pub fn restore_commit(&mut self, DurableCommit { position, term }: DurableCommit) {
         let is_in_log = self.log.term_at(position.index) == Some(position.term);
         if is_in_log && term <= self.hard_state.term && position.index > self.commit_index {
@@ -62,6 +69,7 @@ impl Node {
         }
     }
 
+    /// Raises the commit index, and informs every part of the node that waits for a commit.
     pub(super) fn set_commit_index(&mut self, index: LogIndex) {
         debug_assert!(index > self.commit_index && index <= self.log.last().index);
         self.commit_index = index;
@@ -74,10 +82,10 @@ impl Node {
         self.resolve_min_index_reads();
     }
 
-    /// Watches the fate of these entries.
+    /// Tracks these entries until their fate is known. They extend the last run if they follow it.
     pub(super) fn track_proposal(&mut self, first: LogPosition, last: LogPosition) {
         if last < first {
-            return;
+            return; // The proposal is empty.
         }
         match self.proposals.back_mut() {
             Some((_, end)) if end.term == first.term && end.index.next() == first.index => {
@@ -87,15 +95,16 @@ impl Node {
         }
     }
 
-    /// Whether an entry at this position, after the commit index, can never be committed. Every log
-    /// that can still win has the committed entries, and terms do not fall along a log (§5.4).
+    /// Whether an entry at this position, after the commit index, can never be committed. That is
+    /// so if its term is older than that of the last committed entry: every log that can still win
+    /// an election has that entry, and terms never fall along a log (§5.4).
     pub(super) fn can_never_commit(&self, position: LogPosition) -> bool {
         self.log.term_at(self.commit_index).is_some_and(|committed| position.term < committed)
     }
 
     /// Reports the fate of every proposal that the commit index has reached or that can no longer
-    /// be committed. If another entry was committed at a proposal's index, that proposal and all
-    /// after it are superseded: no log can hold them any more.
+    /// be committed. If another entry was committed at the first index of a run, the whole run is
+    /// superseded: no log that can win holds it any more.
     fn resolve_proposals(&mut self) {
         while let Some((first, last)) = self.proposals.front().copied() {
             let reached = first.index <= self.commit_index;
@@ -108,7 +117,10 @@ impl Node {
                 self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
                 continue;
             }
-            // The log may have only the first part of the run; the rest was superseded.
+
+            // The run begins with committed entries. They end at the commit index, at the end of
+            // the run, or where the log goes on with a later term. The rest of the run returns to
+            // the queue, and is examined again.
             let end = LogPosition::new(first.term, last.index.min(self.commit_index));
             let committed = if self.log.contains(end) {
                 end
@@ -124,8 +136,8 @@ impl Node {
         }
     }
 
-    /// Reports the fates of proposals whose part of the log a snapshot replaces, as far as the
-    /// snapshot's position shows them.
+    /// Reports the fates of proposals when a snapshot replaces the log. `snapshot` is the position
+    /// of its last entry, which is all that the node knows of the entries in it.
     pub(super) fn resolve_proposals_by_snapshot(&mut self, snapshot: LogPosition) {
         while let Some((first, last)) = self.proposals.front().copied() {
             let is_after = first.index > snapshot.index;
@@ -134,13 +146,16 @@ impl Node {
             }
             self.proposals.pop_front();
             if is_after {
-                // It can never commit. The next run, of a later term, may lie within the snapshot.
+                // The run lies after a committed entry of a later term, so it can never be
+                // committed. The next run may begin at a lower index, within the snapshot.
                 let fate = Fate::Superseded;
                 self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
                 continue;
             }
-            // Terms never fall along a log, so an entry of a later term cannot be before the
-            // snapshot's last one.
+
+            // The run begins at an index that the snapshot covers. Terms never fall along a log, so
+            // the snapshot contains no entry of a later term than its last one. It may or may not
+            // contain entries of any other run.
             let fate = if first.term > snapshot.term { Fate::Superseded } else { Fate::Unknown };
             let end = last.min(LogPosition::new(last.term, snapshot.index));
             self.proposal_outcomes.push(ProposalOutcome { first, last: end, fate });
@@ -151,7 +166,8 @@ impl Node {
         }
     }
 
-    /// Hands out committed entries, each once, while the state machine keeps up (backpressure).
+    /// Hands out committed entries, each once. As backpressure, it limits the bytes that are handed
+    /// out and not applied yet.
     pub(super) fn emit_committed(&mut self, out: &mut Committed) {
         if self.handed_out == self.commit_index {
             return;
@@ -159,12 +175,15 @@ impl Node {
         let unapplied = self.log.bytes_between(self.applied, self.handed_out);
         let room = self.config.unapplied_bytes_max.saturating_sub(unapplied);
         let from = self.handed_out.next();
+
+        // The log stores entries in batches. A node that keeps up hands out exactly the last one.
         if let Some(batch) = self.log.last_batch_if_exact_range(from, self.commit_index, room) {
             self.handed_out = self.commit_index;
             return out.push(batch.clone());
         }
+
+        // If everything is applied, one entry always goes out, however large it is.
         let next_bytes = self.log.get(from).map_or(0, Entry::size_bytes);
-        // If nothing waits, one entry always goes out, however large.
         if next_bytes > room && unapplied > 0 {
             return;
         }

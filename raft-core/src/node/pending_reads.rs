@@ -1,4 +1,10 @@
-//! The reads that wait, at a leader and at a follower, and the lease of a leader.
+//! The state of the reads that wait at a leader or a follower, and the lease of a leader. The
+//! protocol is in `read.rs`.
+//!
+//! A read waits for its *read index*: the index that the state machine must have applied before it
+//! serves the read. The leader gives out its commit index for that, once it knows that it still
+//! leads (thesis §6.4). It learns this from a *round*, a numbered broadcast of heartbeats, which is
+//! *confirmed* when a majority has answered it.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,9 +23,12 @@ pub(super) struct PendingRead {
     pub(super) confirmation: Option<(Round, LogIndex)>,
 }
 
+/// Where the answer to a read goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Requester {
+    /// To the caller of this node.
     Here(ReadId),
+    /// To a follower, which recognizes the answer to its request by `ticket`.
     Follower { id: NodeId, ticket: RequestId },
 }
 
@@ -33,15 +42,19 @@ pub(super) enum Requester {
 pub(super) struct Lease {
     /// The rounds that no majority has answered yet, and when the leader sent them.
     sent: VecDeque<(Round, Instant)>,
+    /// When the leader sent the last confirmed round: the start of the lease.
     from: Option<Instant>,
-    /// Whether the leader has agreed to an election, which may come at any time.
+    /// Whether the leader has told another node to campaign. Followers vote in that election
+    /// without waiting, and it may come at any time.
     revoked: bool,
 }
 
 impl Lease {
-    /// The most rounds that are remembered; the lease of an older one has run out anyway.
+    /// The most unconfirmed rounds that are remembered. To forget one is safe: its confirmation
+    /// then does not extend the lease.
     const ROUNDS_MAX: usize = 64;
 
+    /// The lease of a leader that was elected at `now`, when its first round begins.
     pub(super) fn new(now: Instant) -> Self {
         Self { sent: VecDeque::from([(Round(1), now)]), from: None, revoked: false }
     }
@@ -53,6 +66,7 @@ impl Lease {
         self.sent.push_back((round, now));
     }
 
+    /// Notes that a majority has answered `round`, which confirms all earlier rounds as well.
     pub(super) fn on_round_confirmed(&mut self, round: Round) {
         while let Some(&(_, at)) = self.sent.front().filter(|(sent, _)| *sent <= round) {
             self.from = Some(at);
@@ -60,7 +74,7 @@ impl Lease {
         }
     }
 
-    /// Clears the lease, for a node with leases off, which does not use it.
+    /// Forgets all times, for model checking, where leases are off.
     pub(super) fn clear(&mut self) {
         *self = Self { sent: VecDeque::new(), from: None, revoked: false };
     }
@@ -74,6 +88,7 @@ impl Lease {
         assert!(self.sent.len() <= Self::ROUNDS_MAX, "unconfirmed rounds pile up");
     }
 
+    /// Whether the lease holds at `now`. `duration` is its length, or `None` if leases are off.
     pub(super) fn is_valid(&self, now: Instant, duration: Option<Duration>) -> bool {
         let (Some(from), Some(duration)) = (self.from, duration) else {
             return false;
@@ -82,11 +97,13 @@ impl Lease {
     }
 }
 
-/// A read that waits until an index is known to be committed here.
+/// A read that brings its own read index, and waits until this node knows that index to be
+/// committed. It needs no leader.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct MinIndexRead {
     pub(super) id: ReadId,
     pub(super) index: LogIndex,
+    /// When the read fails.
     pub(super) until: Instant,
 }
 
@@ -101,20 +118,24 @@ impl MinIndexRead {
 pub(super) struct FollowerReads {
     /// Reads for which this node has not asked the leader yet.
     pub(super) queued: Vec<ReadId>,
-    /// Whether the leader must not answer one of them from its lease.
+    /// Whether one of these reads does not accept an answer from the leader's lease.
     pub(super) queued_strict: bool,
+    /// The request that the leader has not answered yet.
     pub(super) asked: Option<ReadIndexRequest>,
 }
 
-/// A request to the leader. There is one at a time; all reads that queue up meanwhile share the
-/// next.
+/// A follower's request for a read index. There is one at a time, and all reads that queue up
+/// meanwhile share the next.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ReadIndexRequest {
     pub(super) ticket: RequestId,
+    /// Whether the leader may answer from its lease.
     pub(super) lease: bool,
-    /// The commit index before the request left. A leader with the same history answers no less.
+    /// This node's commit index when it first sent the request. A lower answer shows that the
+    /// leader lacks committed entries.
     pub(super) commit: LogIndex,
     pub(super) reads: Vec<ReadId>,
+    /// When to send the request again.
     pub(super) retry_due: Instant,
 }
 

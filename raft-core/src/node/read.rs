@@ -1,9 +1,25 @@
 //! Linearizable reads without writing to the log (ReadIndex and leases, thesis §6.4).
 //!
-//! A leader notes its commit index, confirms with one round of heartbeats that it still leads, and
-//! then serves the reads at that index. All waiting reads share the round. A follower asks the
-//! leader for the index, once for all reads that wait. A leader whose lease holds needs no round.
-//! With `Config::read_requests_confirm`, nor does one that is a majority with the follower that asks.
+//! The node does not serve a read itself. It answers with a *read index*, and the caller serves the
+//! read once its state machine has applied that index.
+//!
+//! A leader notes its commit index, and then confirms that it still leads. For that it starts a
+//! *round*, a numbered broadcast of heartbeats, and waits until a majority has answered. All
+//! waiting reads share the round. A follower asks the leader for the index, once for all reads that
+//! wait.
+//!
+//! The leader needs no round in two cases:
+//!
+//! - The read accepts a *lease*, and the lease holds. For a while after a confirmed round no other
+//!   node can be elected, if clocks drift no more than configured.
+//! - `Config::read_requests_confirm` is on, and the leader and the follower that asks are a
+//!   majority.
+//!
+//! In every case the leader must first have committed `opening`, the first entry of its term. Until
+//! then its commit index may be behind that of an earlier leader.
+//!
+//! A *min-index read* (`Consistency::AtLeast`) is weaker, and needs no leader. It names an index,
+//! and waits until this node knows that index to be committed.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -29,6 +45,8 @@ impl Node {
         Ok(id)
     }
 
+    /// Answers a read from the lease, if `lease` allows that and the lease holds. Otherwise it
+    /// queues the read, and the next poll starts a round or asks the leader.
     fn start_linearizable_read(&mut self, id: ReadId, lease: bool) -> Result<(), ReadRefused> {
         let max = self.config.waiting_reads_max;
         if lease && self.lease_holds() {
@@ -55,8 +73,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the lease allows a read now. As for any read, the leader must have committed an
-    /// entry of its term first.
+    /// Whether the lease allows a read now. It does not during a transfer of leadership, whose
+    /// target can be elected at once.
     fn lease_holds(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => {
@@ -80,12 +98,12 @@ impl Node {
         Ok(())
     }
 
-    /// When the oldest waiting read gives up. All wait equally long.
+    /// When the next min-index read times out. All wait equally long, so that is the oldest one.
     pub(super) fn min_index_read_deadline(&self) -> Instant {
         self.min_index_reads.front().map_or(Instant::FAR_FUTURE, |read| read.until)
     }
 
-    /// Ends the reads whose index is committed now, or whose time is over.
+    /// Ends the min-index reads whose index is committed, or whose time is over.
     pub(super) fn resolve_min_index_reads(&mut self) {
         let (commit, now) = (self.commit_index, self.now);
         let Self { min_index_reads, read_outcomes, .. } = self;
@@ -102,7 +120,8 @@ impl Node {
         });
     }
 
-    /// Starts a round for the reads that wait, unless one is in progress: then they share the next.
+    /// Starts a round for the reads that wait, unless earlier reads still wait for theirs. A read
+    /// cannot join a round that began before it, so the later reads share the next one.
     pub(super) fn start_read_round(&mut self) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -121,7 +140,8 @@ impl Node {
         self.answer_confirmed_reads(); // A cluster of one node already has its majority.
     }
 
-    /// Answers the reads whose round a majority has confirmed.
+    /// Extends the lease to the latest round that a majority has confirmed, and answers the reads
+    /// that waited for that round or an earlier one.
     pub(super) fn answer_confirmed_reads(&mut self) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -132,6 +152,7 @@ impl Node {
         }
         let confirmed = confirmed_round(self.configurations.current(), leader);
         leader.lease.on_round_confirmed(confirmed);
+
         let mut answers = Vec::new();
         while let Some(PendingRead { asker, confirmation: Some((round, index)) }) =
             leader.reads.front()
@@ -147,8 +168,9 @@ impl Node {
         }
     }
 
-    /// Fails the reads of a leader that has stepped down. Its own clients may retry elsewhere at
-    /// once; followers notice the change of leader.
+    /// Fails the reads of a leader that has stepped down, so that its own clients can retry
+    /// elsewhere at once. Followers get no answer: they fail their reads when they notice the
+    /// change of leader.
     pub(super) fn fail_leader_reads(&mut self, reads: VecDeque<PendingRead>) {
         for read in reads {
             if let Requester::Here(_) = read.asker {
@@ -184,6 +206,9 @@ impl Node {
         if reads.asked.is_some() || reads.queued.is_empty() {
             return;
         }
+
+        // The seed tells this start of the node from earlier ones, so that an answer to a request
+        // from before a restart matches no ticket.
         self.request_count += 1;
         let ticket = RequestId { boot_id: self.config.seed, number: self.request_count };
         let queued = core::mem::take(&mut reads.queued);
@@ -194,8 +219,9 @@ impl Node {
         self.send(to, Message::ReadIndex { ticket, lease });
     }
 
-    /// Repeats a request that may have been lost, or its answer. The same number is safe: the
-    /// leader determined any answer to it after all its reads had begun.
+    /// Repeats the request to the leader, because it or its answer may have been lost. The same
+    /// ticket is safe: all reads of the request had begun before it was first sent, so the answer
+    /// to any copy is recent enough for them.
     pub(super) fn retry_read_index(&mut self) {
         let now = self.now;
         let next_retry = now.after(self.config.heartbeat_interval);
@@ -204,10 +230,12 @@ impl Node {
             return;
         };
         if now >= self.election_deadline {
-            // The leader has been silent for too long. A candidate forgets it, but this node may
-            // not campaign, and its reads must end too.
+            // The leader has been silent for too long. A node that campaigns fails its reads by
+            // changing its role, but this node may be unable to campaign. Becoming a follower anew
+            // forgets the leader, and fails the reads as well.
             return self.become_follower(self.hard_state.term);
         }
+
         let Some(asked) = reads.asked.as_mut().filter(|asked| asked.retry_due <= now) else {
             return;
         };
@@ -222,6 +250,8 @@ impl Node {
         let max = self.config.waiting_reads_max;
         let is_confirmed =
             (lease && self.lease_holds()) || self.read_request_completes_quorum(from);
+
+        // The arms that accept the request return. The others give the reason for a refusal.
         let why = match &mut self.role {
             Role::Leader(leader) if leader.peer(from).is_none() => Ignored::NotAMember,
             Role::Leader(leader) if is_confirmed => {
@@ -242,17 +272,17 @@ impl Node {
         self.report_ignored_input(Some(from), why);
     }
 
-    /// Whether the follower's request confirms this leader as a round would. The follower was in this
-    /// term after its reads began, and so is the leader. If the two are a majority, no later leader
-    /// was elected before these reads. That says nothing about other reads, which may be younger
-    /// than the request.
+    /// Whether the follower's request confirms this leader as a round would. The request shows that
+    /// the follower was still in this term after its reads began, and the leader still is. If the
+    /// two are a majority, no later leader was elected before these reads began. That does not
+    /// confirm other reads, which may have begun after the request was sent.
     fn read_request_completes_quorum(&self, follower: NodeId) -> bool {
         self.config.read_requests_confirm
             && matches!(&self.role, Role::Leader(leader) if self.commit_index >= leader.opening)
             && self.membership().is_quorum(|id| id == self.config.id || id == follower)
     }
 
-    /// Handles the leader's answer to ReadIndex.
+    /// Handles the leader's answer to ReadIndex. `index` is `None` if the request was refused.
     pub(super) fn on_read_index_reply(
         &mut self,
         from: NodeId,
@@ -267,6 +297,9 @@ impl Node {
         else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
+
+        // If this node knew more to be committed before it asked, the leader lacks committed
+        // entries. Only disks that lose synced data can cause that (see `rollback.rs`).
         if index.is_some_and(|index| index < asked.commit) {
             self.report_contradiction(from);
             index = None;
@@ -274,7 +307,9 @@ impl Node {
         for id in asked.reads {
             self.answer_read(Requester::Here(id), index.ok_or(ReadRefused::LeadershipLost));
         }
-        // Without a round, no heartbeat has brought the commit index that these reads wait for.
+
+        // The leader may have answered without a round. Then no heartbeat has brought the commit
+        // index that these reads wait for, so the node takes it from the answer.
         if self.config.read_requests_confirm
             && let Some(index) = index
         {
@@ -302,5 +337,6 @@ pub(super) fn confirmed_round(
     membership: &crate::membership::Membership,
     leader: &Leader,
 ) -> Round {
+    // The only voter that is not a peer is the leader, which confirms each round as it starts it.
     membership.quorum_value(|id| leader.peer(id).map_or(leader.round, |peer| peer.confirmed))
 }

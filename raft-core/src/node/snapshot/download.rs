@@ -1,7 +1,14 @@
-//! The receiver's side of one transfer: which bytes the storage gets, and when to request more.
+//! The receiver's side of one snapshot transfer: which bytes the storage gets, and when to request
+//! more.
 //!
-//! **The storage gets each byte once, and in order**, whatever the network does. A chunk behind a gap
-//! is dropped, and the sender learns of the gap from a repeated request.
+//! The node requests a chunk by its offset from the *source*, the node that has offered the
+//! snapshot. It passes each chunk to its storage, which answers with the number of bytes that it
+//! holds. The node then requests that offset, so a request also acknowledges all bytes before it.
+//! With *pipelining*, the source sends a window of chunks ahead of the requests, and a repeated
+//! request makes it send everything from that offset again.
+//!
+//! **The storage gets each byte once, and in order**, whatever the network does. A chunk that
+//! follows a gap is dropped, and the source learns of the gap from a repeated request.
 
 use core::time::Duration;
 
@@ -13,10 +20,10 @@ use crate::event::Ignored;
 use crate::snapshot::{Incoming, Snapshot};
 use crate::types::{Instant, NodeId};
 
-/// How many times the node requests a chunk again before it accepts another snapshot.
+/// For how many chunk timeouts a transfer may stand still before the node accepts another snapshot.
 const CHUNK_RETRIES: u32 = 4;
 
-/// How many times it does so if the source no longer leads, and has perhaps crashed.
+/// The same if the source no longer leads, and has perhaps crashed.
 const CHUNK_RETRIES_FORMER_LEADER: u32 = 2;
 
 /// Chunk timeout, as a multiple of the time that the previous chunk took. A chunk is at most twice
@@ -26,8 +33,8 @@ const CHUNK_TIMEOUT_FACTOR: u32 = 4;
 /// The most election timeouts that the node waits for a chunk.
 const ELECTION_TIMEOUTS_MAX: u32 = 100;
 
-/// Pipelined chunks come in bursts, and the pause between two must not look like a loss. So each
-/// quick chunk lowers the expected wait only by this fraction.
+/// Pipelined chunks come in bursts, and the pause between two bursts must not look like a loss. So
+/// each quick chunk lowers the expected wait only by one part in this many.
 const WAIT_DECAY: u32 = 16;
 
 /// A snapshot that this node fetches.
@@ -37,19 +44,21 @@ pub(super) struct Download {
     source: NodeId,
     /// How many bytes of it the storage has; `None` until the storage has reported that.
     held: Option<u64>,
-    /// The end of the chunks that the storage has got.
+    /// The offset up to which chunks were passed to the storage.
     received: u64,
-    /// How many of them it has not answered yet.
+    /// How many of those chunks the storage has not answered yet.
     storing: u64,
     /// Whether the storage has lost its bytes.
     is_discarded: bool,
     /// Whether a chunk has come that begins after `received`.
     has_gap: bool,
-    /// How many runs of duplicates may still begin: one for each request after a timeout.
+    /// How many runs of duplicates may still begin. A *run* is a series of duplicate chunks with
+    /// rising offsets, and each request after a timeout may cause one.
     runs_expected: u32,
     /// The end of the last duplicate that belonged to such a run.
     run_end: u64,
-    /// Whether the storage has reported since the last request.
+    /// Whether the storage has reported since the last request, so that the next one is due at
+    /// once.
     is_ack_due: bool,
     /// When to request the next chunk, for the first time or again.
     ask_due: Instant,
@@ -74,6 +83,7 @@ enum ChunkAttempts {
 pub(super) enum Stored {
     Unfinished,
     Complete,
+    /// The storage has lost the bytes, and has answered all chunks.
     Discarded,
 }
 
@@ -121,8 +131,8 @@ impl Download {
         if self.needs_chunk() { self.ask_due } else { Instant::FAR_FUTURE }
     }
 
-    /// Whether the transfer has stood still for so long that the node accepts this leader's snapshot
-    /// instead. While the storage is writing, the sender has not stopped.
+    /// Whether the transfer has stood still for so long that the node accepts another snapshot from
+    /// `leader` instead. A transfer that waits for the storage is not stalled.
     pub(super) fn is_stalled(&self, now: Instant, leader: NodeId) -> bool {
         let times = if self.source == leader { CHUNK_RETRIES } else { CHUNK_RETRIES_FORMER_LEADER };
         self.needs_chunk() && now.since(self.last_progress) >= self.chunk_timeout * times
@@ -134,11 +144,12 @@ impl Download {
             self.source = from;
             self.ask_due = now;
         }
-        // The offer has arrived, so the backoff ends.
+        // The offer shows that this node hears the source, so the backoff of its requests ends.
         self.ask_due = self.ask_due.min(now.after(self.chunk_timeout));
     }
 
-    /// The offset of the next request, if one is due.
+    /// The offset of the next request, if one is due: after a report of the storage, after a gap,
+    /// or after a timeout. It records the request as sent.
     pub(super) fn poll_request(&mut self, now: Instant) -> Option<u64> {
         let offset = self.held?;
         if core::mem::take(&mut self.is_ack_due) {
@@ -146,20 +157,24 @@ impl Download {
         } else if self.storing > 0 {
             return None;
         } else if core::mem::take(&mut self.has_gap) {
-            // Fast retransmit. The chunk is lost and not slow, so this is no reason for a longer timeout.
+            // Fast retransmit: the node requests the missing chunk at once. That chunk is lost and
+            // not slow, so `asked` stays as it is, and the timeout does not double.
         } else if self.ask_due <= now && now < Instant::FAR_FUTURE {
+            // A timeout. At `FAR_FUTURE` no later deadline exists, and requests would never end.
             self.asked = Some(ChunkAttempts::Again);
             self.runs_expected = self.runs_expected.saturating_add(1);
         } else {
             return None;
         }
-        // Exponential backoff: the source sends a chunk for each request, also to a node that hears nothing.
+
+        // The source sends a chunk for each request, even if this node hears none of them. So the
+        // pause between requests grows with the time without progress (exponential backoff).
         let backoff = now.since(self.last_progress) / CHUNK_RETRIES;
         self.ask_due = now.after(self.chunk_timeout.max(backoff));
         Some(offset)
     }
 
-    /// Returns the part of a chunk that the storage lacks.
+    /// Returns the part of a chunk that the storage lacks, or the reason to ignore the chunk.
     pub(super) fn on_chunk(
         &mut self,
         now: Instant,
@@ -170,6 +185,7 @@ impl Download {
         if bytes.is_empty() {
             return Err(Ignored::Malformed);
         }
+        // `known` counts the bytes at the start of the chunk that have arrived before.
         let known = if self.waits_for(offset) {
             0
         } else {
@@ -179,13 +195,16 @@ impl Download {
         if bytes.len() as u64 > self.snapshot.length - offset {
             return Err(Ignored::Malformed);
         }
-        // A slice would keep the whole chunk in memory, beyond the window.
+
+        // The new part is copied, because a slice would keep the whole chunk in memory, which the
+        // window does not account for.
         let bytes =
             if known == 0 { bytes.clone() } else { Bytes::copy_from_slice(&bytes[known..]) };
         let offset = self.received;
         self.received += bytes.len() as u64;
         self.storing += 1;
-        // Without pipelining, an acknowledgement that is still due would fetch this chunk again.
+        // An acknowledgement that is still due names the offset of this chunk. Without pipelining,
+        // the source would answer it with the same chunk again.
         if config.snapshot_window_bytes == 0 {
             self.is_ack_due = false;
         }
@@ -194,7 +213,9 @@ impl Download {
         Ok(Incoming::Chunk { snapshot: self.snapshot.id(), offset, bytes })
     }
 
-    /// How many bytes at the start of a pipelined chunk are here already. `None` if it is of no use.
+    /// How many bytes at the start of a pipelined chunk have arrived before. `None` if the chunk is
+    /// of no use: the storage has failed or is a whole window behind, or the chunk follows a gap,
+    /// or it is a duplicate.
     fn fit_into_window(
         &mut self,
         now: Instant,
@@ -217,10 +238,14 @@ impl Download {
         known
     }
 
-    /// Duplicates occupy the link, and a timeout now would cause more of them, for ever. But those that
-    /// no request explains may never end, so they must not put off the retry of a lost one.
+    /// Puts off the timeout for a duplicate that this node's own repeated request can explain.
+    ///
+    /// Such duplicates occupy the link and delay the next new chunk. A timeout would then cause
+    /// more of them, for ever. But other duplicates, such as replayed messages, may never end, so
+    /// they must not put off the retry of a lost request.
     fn on_duplicate(&mut self, now: Instant, offset: u64, length: usize) {
         if offset < self.run_end {
+            // The offset has fallen back, so a new run begins.
             let Some(left) = self.runs_expected.checked_sub(1) else { return };
             self.runs_expected = left;
         }
@@ -247,20 +272,24 @@ impl Download {
         self.chunk_timeout = chunk_timeout.clamp(timeout, timeout * ELECTION_TIMEOUTS_MAX);
     }
 
-    /// Notes that the storage has so many bytes.
+    /// Notes the storage's report that it holds `bytes` bytes of the snapshot.
     pub(super) fn on_stored(&mut self, now: Instant, bytes: u64) -> Stored {
+        // The first report tells what the storage had before the download. Each later one answers a
+        // chunk, and must show more bytes than the last, or the storage has lost them.
         let is_answer = self.storing > 0;
         self.storing = self.storing.saturating_sub(1);
         if self.held.is_some_and(|held| bytes < held || (is_answer && bytes == held)) {
             self.is_discarded = true;
         }
         if self.is_discarded {
-            // The remaining answers must not be taken for those of the next download.
+            // The download lasts until the storage has answered all chunks. Otherwise the remaining
+            // answers would be taken for those of the next download.
             return if self.storing == 0 { Stored::Discarded } else { Stored::Unfinished };
         }
         if bytes >= self.snapshot.length {
             return Stored::Complete;
         }
+
         self.held = Some(bytes);
         self.received = if self.storing == 0 { bytes } else { self.received.max(bytes) };
         self.is_ack_due = true;
@@ -269,6 +298,7 @@ impl Download {
         Stored::Unfinished
     }
 
+    /// Removes the times from this state, for model checking (see `Node::normalize_time`).
     pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
         normalizer.normalize_deadline(&mut self.ask_due, Alarm::Heartbeat);
         let stall_timeout = timeout * CHUNK_RETRIES;

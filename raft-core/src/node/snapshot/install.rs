@@ -1,5 +1,13 @@
-//! Receiving a snapshot: from the leader's offer, over the [download](super::download), to a log that
-//! begins behind it.
+//! Receiving a snapshot (§7): from the leader's offer, through the [download](super::download), to
+//! a log that begins after the snapshot.
+//!
+//! The offer only names the snapshot. This node requests its chunks, and passes them to the
+//! caller's storage through `snapshots.incoming`. When the storage has all bytes and has verified
+//! their digest, the node *installs* the snapshot: it replaces the log, and the state machine
+//! restores it.
+//!
+//! A download outlasts elections, and the log may catch up meanwhile. So the node checks twice
+//! whether it needs the snapshot: at the offer, and before it installs.
 
 use bytes::Bytes;
 
@@ -14,13 +22,17 @@ use crate::snapshot::{Incoming, LogBase, Snapshot, SnapshotId};
 use crate::types::{LogPosition, NodeId};
 
 impl Node {
-    /// Handles the leader's offer of a snapshot, which it makes because its log begins after the
-    /// end of this one.
+    /// Handles the leader's offer of a snapshot, which the leader makes because it has compacted
+    /// entries that this node needs.
     pub(in crate::node) fn on_install_snapshot(&mut self, from: NodeId, snapshot: Snapshot) {
+        // The message is of this node's term, and a term has only one leader.
         if matches!(self.role, Role::Leader(_)) || self.leader().is_some_and(|id| id != from) {
             return self.report_ignored_input(Some(from), Ignored::SecondLeader);
         }
         self.on_leader_contact(from);
+
+        // A snapshot that differs from entries that are committed here shows that disks have lost
+        // synced data (see `rollback.rs`).
         if self.contradicts_commit(snapshot.base.position) {
             return self.report_contradiction(from);
         }
@@ -28,9 +40,11 @@ impl Node {
             return self.skip_covered_snapshot(snapshot.base.position);
         }
         if snapshot.index() <= self.leader_match_index() {
-            // It contradicts entries that this leader has sent.
+            // The log matches this leader's at that index, but lacks the snapshot's last entry. So
+            // the snapshot contradicts entries that the same leader has sent.
             return self.report_ignored_input(Some(from), Ignored::BadSnapshot);
         }
+
         let (now, id) = (self.now, snapshot.id());
         let timeout = self.config.election_timeout;
         match &mut self.snapshots.receiving {
@@ -38,6 +52,8 @@ impl Node {
             // The content is another one, but the earlier transfer still makes progress, so the
             // node keeps its chunks.
             Some(receiving) if !receiving.is_stalled(now, from) => {}
+            // The storage has lost an earlier download, and the node is backing off. The leader
+            // repeats its offer.
             Some(_) | None if now < self.snapshots.accepts_from => {}
             Some(_) | None => {
                 self.snapshots.abort_download();
@@ -48,12 +64,15 @@ impl Node {
         }
     }
 
+    /// Sends the requests for chunks that are due.
     pub(super) fn request_chunk(&mut self) {
         let (now, commit) = (self.now, self.commit_index);
         if self.snapshots.receiving.as_ref().is_some_and(|it| it.snapshot.index() <= commit) {
-            return self.snapshots.abort_download(); // The log has reached that index without the snapshot.
+            // The log has reached that index without the snapshot.
+            return self.snapshots.abort_download();
         }
-        // At most two: an acknowledgement, and its repetition for a gap.
+        // At most two requests are due. One acknowledges what the storage has. If a chunk is
+        // missing, a second one for the same offset makes the sender go back to it.
         while let Some(receiving) = &mut self.snapshots.receiving
             && let Some(offset) = receiving.poll_request(now)
         {
@@ -62,7 +81,7 @@ impl Node {
         }
     }
 
-    /// Handles a chunk, or the answer that the snapshot is gone.
+    /// Handles a chunk. `bytes` is `None` if the sender no longer has the snapshot.
     pub(in crate::node) fn on_snapshot_chunk(
         &mut self,
         from: NodeId,
@@ -70,6 +89,8 @@ impl Node {
         offset: u64,
         bytes: Option<Bytes>,
     ) {
+        // The answer that the snapshot is gone counts only if it is for the chunk that the download
+        // waits for.
         let expected = |receiving: &&mut Download| {
             receiving.snapshot.id() == id && (bytes.is_some() || receiving.waits_for(offset))
         };
@@ -108,7 +129,7 @@ impl Node {
     }
 
     /// Installs the snapshot that has arrived and been verified, unless the log has reached it by
-    /// itself.
+    /// itself or this node has become the leader.
     fn install_received_snapshot(&mut self) {
         let Some(position) = self.snapshots.receiving.as_ref().map(|it| it.snapshot.base.position)
         else {
@@ -120,7 +141,7 @@ impl Node {
             return self.skip_covered_snapshot(position);
         }
         if position.index <= self.leader_match_index() {
-            // It contradicts entries that the leader has sent meanwhile.
+            // The snapshot contradicts entries that the leader has sent meanwhile.
             self.snapshots.abort_download();
             return self.report_ignored_input(None, Ignored::BadSnapshot);
         }
@@ -130,8 +151,9 @@ impl Node {
         }
     }
 
-    /// Keeps the log, because it contains all entries of the snapshot. These are committed, so the
-    /// log is right up to there (§7: entries that follow are retained).
+    /// Keeps the log instead of installing a snapshot that ends at `position` (§7: entries that
+    /// follow are retained). If the log has that entry, the snapshot shows it to be committed. A
+    /// follower then replies to its leader, so that the leader sends entries again.
     fn skip_covered_snapshot(&mut self, position: LogPosition) {
         if position.index > self.commit_index && self.log.contains(position) {
             self.set_commit_index(position.index);
@@ -147,25 +169,37 @@ impl Node {
     /// Replaces the whole log by the snapshot (§7).
     fn install_snapshot(&mut self, snapshot: Snapshot) {
         let LogBase { position, timestamp, membership, membership_index } = snapshot.base.clone();
+        // The old log is known to agree with the snapshot only up to the commit index. Until the
+        // snapshot is written, nothing after that counts as durable, even if a write in flight
+        // ends.
         let agreed = self.commit_index;
         self.resolve_proposals_by_snapshot(position);
         self.resolve_membership_change_by_snapshot(position);
         self.log.reset(position, timestamp, agreed);
         self.compacted_terms = CompactedTerms::default();
         self.outbox.truncate_from(agreed.next());
+
         let changed = *self.membership() != membership;
-        // The snapshot does not show which members were replaced meanwhile. As after a start, the
-        // first disk epoch heard of each counts.
+        // `disks` records which disk each peer was last known to have. The snapshot does not show
+        // which members were replaced meanwhile, so the node learns their disks anew, as after a
+        // start.
         self.disks.clear();
         self.configurations = Configurations::new(membership_index, membership, []);
         if changed {
             self.emit_membership_event();
         }
+
         self.events.push(Event::SnapshotInstalled { snapshot: snapshot.id() });
+        // Peers can request the snapshot, the next write stores it, and then the state machine
+        // restores it.
         self.snapshots.held.push(snapshot.clone());
         self.snapshots.unwritten = Some(snapshot.clone());
-        self.snapshots.compacted = None; // Storing the snapshot drops more of the log.
+        // A compaction that is not reported yet is void: storing the snapshot drops more of the
+        // log.
+        self.snapshots.compacted = None;
         self.snapshots.restore = Some(snapshot);
+
+        // The state machine gets the entries up to here from the snapshot, and not one by one.
         self.handed_out = position.index;
         self.set_commit_index(position.index);
         if let Role::Follower(FollowerState { leader: Some(leader), .. }) = &mut self.role {

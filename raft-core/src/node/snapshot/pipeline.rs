@@ -1,6 +1,10 @@
-//! The sliding window of a snapshot's sender. A request for a later offset acknowledges the bytes
-//! before it, and opens the window (slow start). Any other request means a loss, and the sender
-//! begins again at that offset (go-back-N).
+//! The sliding window of a snapshot's sender. With *pipelining*, the sender does not wait for a
+//! request for each chunk, but keeps up to a *window* of bytes in flight, as TCP does.
+//!
+//! The peer requests the offset up to which it has stored the snapshot. A request for a later
+//! offset than the last one acknowledges the bytes before it, and widens the window by as many
+//! bytes (slow start). Any other request means a loss: the sender closes the window, and begins
+//! again at that offset (go-back-N).
 
 use core::time::Duration;
 
@@ -10,11 +14,13 @@ use crate::config::Config;
 use crate::snapshot::{ChunkOrder, SnapshotId};
 use crate::types::{Instant, NodeId};
 
-/// The window settles at what the peer takes in so many election timeouts. More would only wait in
-/// the sender's memory, which adds up when many transfers share a link.
+/// The window also shrinks with time, so that it settles at the bytes that the peer acknowledges in
+/// this many election timeouts. More would only wait in the sender's memory, which adds up when
+/// many transfers share a link.
 const HORIZON: u32 = 10;
 
-/// A window has at least so many chunks, so that some travel while others are stored.
+/// A large window is divided into at least this many chunks, so that some travel while others are
+/// stored.
 const CHUNKS_MIN: u64 = 4;
 
 /// The chunks for one peer that has chosen pipelining.
@@ -26,14 +32,17 @@ pub(super) struct Pipeline {
     transfer: Option<Upload>,
 }
 
+/// The transfer of one snapshot.
 #[derive(Clone, Debug, Hash)]
 struct Upload {
     snapshot: SnapshotId,
+    /// The offset of the peer's last request.
     acknowledged: u64,
     acknowledged_at: Instant,
     /// The offset of the next chunk.
     next: u64,
-    /// It begins at zero, so the first two chunks travel alone, and the peer can time a round trip.
+    /// How many bytes may be in flight. It begins at zero, so the first two chunks travel alone,
+    /// and the peer can time a round trip.
     window: u64,
 }
 
@@ -42,7 +51,7 @@ impl Pipeline {
         Self { to, window_max, transfer: None }
     }
 
-    /// `offset` lies within the snapshot.
+    /// Moves the window for the peer's request. `offset` must lie within the snapshot.
     pub(super) fn on_request(
         &mut self,
         now: Instant,
@@ -54,7 +63,8 @@ impl Pipeline {
             Some(upload) if upload.snapshot == snapshot && upload.acknowledged < offset => {
                 let horizon = config.election_timeout.saturating_mul(HORIZON);
                 let decayed = decay(upload.window, now.since(upload.acknowledged_at), horizon);
-                // However slow the answers are, pipelining must not send less than one chunk at a time does.
+                // The decay leaves room for one full chunk. Otherwise, with slow answers,
+                // pipelining would send less than a transfer without it.
                 let kept = decayed.max(upload.window.min(config.snapshot_chunk_bytes_max));
                 (upload.next.max(offset), kept.saturating_add(offset - upload.acknowledged))
             }
@@ -65,7 +75,8 @@ impl Pipeline {
             Some(Upload { snapshot, acknowledged: offset, acknowledged_at: now, next, window });
     }
 
-    /// The next chunk, if the window has room for it. A single one always fits.
+    /// The next chunk for the storage to read, if the window has room for it. If nothing is in
+    /// flight, one chunk always fits.
     pub(super) fn next_order(&self, chunk_bytes_max: u64) -> Option<ChunkOrder> {
         let &Upload { snapshot, acknowledged, next, window, .. } = self.transfer.as_ref()?;
         let bytes_max = (window / CHUNKS_MIN).max(FIRST_CHUNK_BYTES).min(chunk_bytes_max);
@@ -76,7 +87,8 @@ impl Pipeline {
         (bytes_max > 0 && has_room).then_some(order)
     }
 
-    /// `length` is `None` if the snapshot is gone.
+    /// Notes that the chunk of `order` was read and sent, with `length` bytes. `length` is `None`
+    /// if the storage no longer has the snapshot.
     pub(super) fn on_sent(&mut self, order: &ChunkOrder, length: Option<u64>) {
         // A request may have moved the window while the storage was reading.
         let is_next = |it: &&mut Upload| (it.snapshot, it.next) == (order.snapshot, order.offset);
@@ -87,6 +99,7 @@ impl Pipeline {
         }
     }
 
+    /// Removes the times from this state, for model checking (see `Node::normalize_time`).
     pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer) {
         if let Some(transfer) = &mut self.transfer {
             normalizer.normalize_deadline(&mut transfer.acknowledged_at, Alarm::Other);
@@ -94,7 +107,8 @@ impl Pipeline {
     }
 }
 
-/// In many short steps, this is an exponential decay with `horizon` as its time constant.
+/// What remains of `bytes` after `elapsed`. Applied in many short steps, this is an exponential
+/// decay with `horizon` as its time constant.
 fn decay(bytes: u64, elapsed: Duration, horizon: Duration) -> u64 {
     let (elapsed, horizon) = (elapsed.as_nanos(), horizon.as_nanos());
     let lost = u128::from(bytes) * elapsed / (horizon + elapsed);
