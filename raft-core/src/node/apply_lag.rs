@@ -10,7 +10,7 @@
 //! [`Origin::applied`](crate::Origin::applied); without that the leader assumes that it is ready.
 
 use super::Node;
-use super::role::{Leader, Role};
+use super::role::Role;
 use crate::config::Config;
 use crate::event::Event;
 use crate::log::Log;
@@ -100,11 +100,11 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return;
         };
-        let opening = leader.opening;
-        let behind = self.applied < opening
-            && opening <= self.commit_index
+        let first_of_term = leader.opening;
+        let is_behind = self.applied < first_of_term
+            && first_of_term <= self.commit_index
             && !self.is_state_machine_caught_up();
-        if leader.gave_way || !behind {
+        if leader.tried_transfer_on_apply_lag || !is_behind {
             return;
         }
         let is_ready = |peer: &&Progress| {
@@ -114,15 +114,12 @@ impl Node {
             is_loaded && peer.preference != Some(0)
         };
         let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
-        let Some(to) = able.filter(is_ready).max_by_key(|it| (it.preference, it.match_index))
-        else {
-            return;
-        };
-        let to = to.id;
-        if self.start_transfer(Some(to)).is_ok()
-            && let Role::Leader(Leader { gave_way, .. }) = &mut self.role
+        let best = able.filter(is_ready).max_by_key(|peer| (peer.preference, peer.match_index));
+        let Some(successor) = best else { return };
+        if self.start_transfer(Some(successor.id)).is_ok()
+            && let Role::Leader(leader) = &mut self.role
         {
-            *gave_way = true;
+            leader.tried_transfer_on_apply_lag = true;
         }
     }
 }

@@ -110,9 +110,9 @@ impl Node {
     pub fn election_latency(&self) -> Duration {
         let sync = self.backoff.sync.get();
         // Until a vote has shown better, the voter's disk counts as being as slow as this one.
-        let of_voter =
-            |it: &VoterLatency| it.vote.get().max(it.pre_vote.get().saturating_add(sync));
-        let slowest = self.backoff.voters.values().map(of_voter).max().unwrap_or(sync);
+        let vote_time =
+            |voter: &VoterLatency| voter.vote.get().max(voter.pre_vote.get().saturating_add(sync));
+        let slowest = self.backoff.voters.values().map(vote_time).max().unwrap_or(sync);
         Estimate::new(slowest, self.config.election_timeout).get()
     }
 

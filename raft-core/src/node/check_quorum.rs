@@ -39,10 +39,10 @@ impl Node {
         }
         let confirmed = confirmed_round(self.configurations.current(), leader);
         let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) else { return };
-        let known = leader.round_trip.estimate.get();
+        let estimate = leader.round_trip.estimate.get();
         let is_outdated = self.now < leader.excused_until;
         let sample =
-            if is_outdated { took } else { took.min(known.saturating_add(took / RISE_DIVISOR)) };
+            if is_outdated { took } else { took.min(estimate.saturating_add(took / RISE_DIVISOR)) };
         leader.round_trip.estimate.record(sample, Decay::Quick, self.config.election_timeout);
     }
 
@@ -57,11 +57,10 @@ impl Node {
 
     /// The time at which a leader steps down unless it hears from a majority.
     pub(super) fn quorum_deadline(&self, leader: &Leader) -> Instant {
-        let heard = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
-        self.membership()
-            .quorum_value(heard)
-            .after(self.contact_timeout(leader).max(leader.quorum_timeout_min))
-            .max(leader.excused_until)
+        let last_contact = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
+        let majority_heard_at = self.membership().quorum_value(last_contact);
+        let timeout = self.contact_timeout(leader).max(leader.quorum_timeout_min);
+        majority_heard_at.after(timeout).max(leader.excused_until)
     }
 
     /// A leader that hears from no majority cannot commit, and may have been replaced.
@@ -79,7 +78,8 @@ impl Node {
     pub(super) fn on_late_answer(&mut self, from: NodeId) {
         let counts = self.membership().is_voter(from) && !self.has_late_quorum();
         let Role::Follower(follower) = &mut self.role else { return };
-        if !counts || follower.late_followers.is_empty() {
+        let has_lost_quorum = !follower.late_followers.is_empty();
+        if !counts || !has_lost_quorum {
             return;
         }
         follower.late_followers.insert(from);

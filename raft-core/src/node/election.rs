@@ -28,35 +28,6 @@ impl Node {
         self.count_own_vote();
     }
 
-    /// Shortens the wait for a leader whose process has ended. The others need about a heartbeat to
-    /// notice it too, and would refuse their votes before that. Random jitter on top separates the
-    /// candidates (§5.2), by several syncs of a slow disk.
-    pub(super) fn on_peer_gone(&mut self, peer: NodeId) {
-        let follows = matches!(self.role, Role::Follower(_)) && self.leader() == Some(peer);
-        // A lease relies on the full election timeout, even if its holder has ended.
-        if !follows || self.config.lease_clock_drift_ppm.is_some() {
-            return;
-        }
-        let spread = self.random.duration_below(self.config.election_timeout / 2);
-        let soon = self.now.after(self.config.heartbeat_interval).after(spread);
-        self.election_deadline = self.election_deadline.min(soon);
-        self.sticky_until = self.now;
-    }
-
-    /// Repeats a pre-vote that could not reach a voter, as after a start that has outlasted the
-    /// election timeout. A pre-candidate has had its wait for a leader, and a pre-vote deposes none
-    /// (thesis §9.6). Both ends of a link see it come up at once, so jitter separates them (§5.2).
-    pub(super) fn on_peer_connected(&mut self, peer: NodeId) {
-        let Role::PreCandidate(campaign) = &self.role else { return };
-        let awaits_answer = self.membership().is_voter(peer) && !campaign.granted.contains(&peer);
-
-        // A node that still loads its state would give way at its timer, and not ask again.
-        if awaits_answer && self.is_state_machine_caught_up() {
-            let jitter = self.random.duration_below(self.config.heartbeat_interval);
-            self.election_deadline = self.election_deadline.min(self.now.after(jitter));
-        }
-    }
-
     pub(super) fn request_votes(&mut self) {
         let (Role::PreCandidate(campaign) | Role::Candidate(campaign)) = &self.role else {
             return;
@@ -83,10 +54,12 @@ impl Node {
         ballot: Ballot,
         last: LogPosition,
     ) {
-        let refusal = self.vote_rejection_reason(from, origin, ballot.kind, last).or_else(|| {
-            let needed = self.block_election_of(last)?;
-            Some(VoteRefusal::LogBehind { candidate: last, needed })
-        });
+        let mut refusal = self.vote_rejection_reason(from, origin, ballot.kind, last);
+        if refusal.is_none()
+            && let Some(needed) = self.block_election_of(last)
+        {
+            refusal = Some(VoteRefusal::LogBehind { candidate: last, needed });
+        }
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
             // A pre-vote promises nothing and resets no timer.
@@ -126,9 +99,13 @@ impl Node {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
         // The vote record has only the number, so after a restart no directory gets the vote again.
-        let is_other = |voted| (voted, self.voted_directory) != (from, origin.directory);
-        let voted = self.hard_state.voted_for.filter(|&voted| kind.binds() && is_other(voted));
-        voted.map(|candidate| VoteRefusal::AlreadyVoted { candidate })
+        if kind.binds()
+            && let Some(voted_for) = self.hard_state.voted_for
+            && (voted_for, self.voted_directory) != (from, origin.directory)
+        {
+            return Some(VoteRefusal::AlreadyVoted { candidate: voted_for });
+        }
+        None
     }
 
     /// Handles an answer to this node's request for votes.
@@ -164,8 +141,8 @@ impl Node {
             Role::Candidate(campaign) if self.outbox.is_durable(self.hard_state) => {
                 if !campaign.granted.contains(&id) {
                     // Only now do the requests for votes leave, and the answers need their time.
-                    let least = self.now.after(self.config.election_timeout);
-                    self.election_deadline = self.election_deadline.max(least);
+                    let earliest = self.now.after(self.config.election_timeout);
+                    self.election_deadline = self.election_deadline.max(earliest);
                     self.backoff.on_ballot_sent(campaign.ballot, self.now);
                 }
                 campaign.record_vote(id);
@@ -193,6 +170,35 @@ impl Node {
                 self.request_votes();
             }
             BallotKind::Vote | BallotKind::Transfer => self.become_leader(),
+        }
+    }
+
+    /// Shortens the wait for a leader whose process has ended. The others need about a heartbeat to
+    /// notice it too, and would refuse their votes before that. Random jitter on top separates the
+    /// candidates (§5.2), by several syncs of a slow disk.
+    pub(super) fn on_peer_gone(&mut self, peer: NodeId) {
+        let follows = matches!(self.role, Role::Follower(_)) && self.leader() == Some(peer);
+        // A lease relies on the full election timeout, even if its holder has ended.
+        if !follows || self.config.lease_clock_drift_ppm.is_some() {
+            return;
+        }
+        let jitter = self.random.duration_below(self.config.election_timeout / 2);
+        let soon = self.now.after(self.config.heartbeat_interval).after(jitter);
+        self.election_deadline = self.election_deadline.min(soon);
+        self.sticky_until = self.now;
+    }
+
+    /// Repeats a pre-vote that could not reach a voter, as after a start that has outlasted the
+    /// election timeout. A pre-candidate has had its wait for a leader, and a pre-vote deposes none
+    /// (thesis §9.6). Both ends of a link see it come up at once, so jitter separates them (§5.2).
+    pub(super) fn on_peer_connected(&mut self, peer: NodeId) {
+        let Role::PreCandidate(campaign) = &self.role else { return };
+        let awaits_answer = self.membership().is_voter(peer) && !campaign.granted.contains(&peer);
+
+        // A node that still loads its state would give way at its timer, and not ask again.
+        if awaits_answer && self.is_state_machine_caught_up() {
+            let jitter = self.random.duration_below(self.config.heartbeat_interval);
+            self.election_deadline = self.election_deadline.min(self.now.after(jitter));
         }
     }
 }

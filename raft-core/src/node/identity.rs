@@ -73,7 +73,8 @@ impl Node {
         if self.cluster.is_some() {
             return;
         }
-        let (members, last) = (self.membership(), self.log.last());
+        let members = self.membership();
+        let last = self.log.last();
         // No other node can name the cluster first. A damaged log may have lost the other voters,
         // and a crash brings them back if their removal is not durable.
         let is_alone = members.voters() == [self.config.id]
@@ -82,7 +83,7 @@ impl Node {
             && !self.config.joined
             && last > LogPosition::ZERO
             && last >= self.lost();
-        let own = members.cluster().or(self.config.directory).filter(|_| is_alone);
+        let own = if is_alone { members.cluster().or(self.config.directory) } else { None };
         self.cluster = self.configurations.committed_cluster_id(self.commit_index).or(own);
     }
 
@@ -123,14 +124,14 @@ impl Node {
         // cluster's id has a log that names directories.
         let is_degraded = self.log.last() < self.lost_in(candidate.cluster);
         self.configurations.matches_node_identity(&self.config)
-            || is_degraded && candidate.cluster.is_some()
+            || (is_degraded && candidate.cluster.is_some())
     }
 
     /// The highest disk epoch that this node has heard of the sender's directory.
     pub(super) fn disk_epoch_of(&self, from: NodeId, origin: Origin) -> DiskEpoch {
-        let is_its =
+        let is_senders =
             |it: &&PeerDisk| it.id == from && !ids_conflict(it.directory, origin.directory);
-        self.disks.iter().find(is_its).map_or(DiskEpoch::default(), |it| it.disk_epoch)
+        self.disks.iter().find(is_senders).map_or(DiskEpoch::default(), |it| it.disk_epoch)
     }
 
     /// Notes the disk of a peer. If that is another one than before, what the peer has acknowledged
@@ -156,11 +157,14 @@ impl Node {
         // Only members and a leader's peers count, which bounds this list. A leader still counts
         // the acknowledgements of nodes that are about to leave, because their removal may be
         // truncated.
-        let counts = self.membership().contains(from)
+        let is_tracked = self.membership().contains(from)
             || matches!(&self.role, Role::Leader(leader) if leader.peer(from).is_some());
         match self.disks.iter_mut().find(|it| it.id == from) {
             Some(known) => *known = disk,
-            None if counts => return self.disks.push(disk),
+            None if is_tracked => {
+                self.disks.push(disk);
+                return;
+            }
             None => return,
         }
         self.events.push(Event::DiskEpochChanged { peer: from, disk_epoch });
@@ -169,10 +173,10 @@ impl Node {
 
     /// Forgets what other directories have acknowledged before the configuration named these.
     pub(super) fn reset_replaced_peers(&mut self) {
-        let is_other =
+        let is_replaced =
             |node: &Self, it: &PeerDisk| node.membership().has_other_directory(it.id, it.directory);
-        while let Some(place) = self.disks.iter().position(|it| is_other(self, it)) {
-            let id = self.disks.remove(place).id;
+        while let Some(index) = self.disks.iter().position(|it| is_replaced(self, it)) {
+            let id = self.disks.remove(index).id;
             self.reset_progress(id);
         }
     }

@@ -125,9 +125,9 @@ impl Outbox {
         }
     }
 
-    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
+    pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
         for write in &mut self.writes {
-            forgetting.normalize_timer_start(&mut write.since, timeout, Alarm::Disk);
+            normalizer.normalize_timer_start(&mut write.since, timeout, Alarm::Disk);
         }
     }
 
@@ -188,13 +188,14 @@ impl Node {
 
     /// Handles the receipt of a durable write.
     pub(super) fn on_written(&mut self, receipt: &Receipt) {
-        let (stored_vote, since) = (self.outbox.durable, self.outbox.oldest_write());
+        let durable_before = self.outbox.durable;
+        let oldest_write = self.outbox.oldest_write();
         match self.outbox.on_write_receipt(&receipt.ticket) {
             Ok(Some(index)) => {
                 self.log.set_durable_index(index);
-                if self.outbox.durable != stored_vote
+                if self.outbox.durable != durable_before
                     && self.leader().is_none()
-                    && let Some(since) = since
+                    && let Some(since) = oldest_write
                 {
                     self.backoff
                         .on_vote_stored(self.now.since(since), self.config.election_timeout);

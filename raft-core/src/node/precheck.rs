@@ -142,18 +142,24 @@ impl Node {
 
 /// Whether a leader of `term` could send these entries after `prev`.
 fn is_well_formed(prev: LogPosition, entries: &[Entry], term: Term) -> bool {
-    let mut before = (prev, Timestamp::default());
     let end = prev.index.0.saturating_add(entries.len() as u64);
     if prev.term > term || end > INDEX_MAX.0 {
         return false;
     }
-    entries.iter().all(|entry| {
-        let (last, time) = core::mem::replace(&mut before, (entry.position(), entry.timestamp));
-        entry.index == last.index.next()
+    let mut last = prev;
+    let mut last_timestamp = Timestamp::default();
+    for entry in entries {
+        let follows = entry.index == last.index.next()
             && entry.term >= last.term
             && entry.term <= term
-            && entry.timestamp >= time
-    })
+            && entry.timestamp >= last_timestamp;
+        if !follows {
+            return false;
+        }
+        last = entry.position();
+        last_timestamp = entry.timestamp;
+    }
+    true
 }
 
 #[cfg(test)]

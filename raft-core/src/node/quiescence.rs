@@ -64,17 +64,21 @@ impl Node {
         let awaits_promotion = |id| {
             self.config.promotion == Promotion::WhenCaughtUp && !self.membership().is_voter(id)
         };
-        let needs_nothing = |peer: &Progress| match is_down(peer.id) {
-            _ if peer.departing.is_some() => false,
-            // Not before the status shows it.
-            true => !peer.is_active(self.now, self.contact_timeout(leader)),
-            false => {
-                (peer.match_index, peer.commit_told) == (self.commit_index, self.commit_index)
-                    && peer.last_contact > since
-                    && peer.has_answered_since_added()
-                    && !awaits_promotion(peer.id)
-                    && self.lagging_peer_applied_index(peer).is_none()
+        let needs_nothing = |peer: &Progress| {
+            let is_peer_down = is_down(peer.id);
+            if peer.departing.is_some() {
+                return false;
             }
+            if is_peer_down {
+                // Not before the status shows it.
+                return !peer.is_active(self.now, self.contact_timeout(leader));
+            }
+            peer.match_index == self.commit_index
+                && peer.commit_told == self.commit_index
+                && peer.last_contact > since
+                && peer.has_answered_since_added()
+                && !awaits_promotion(peer.id)
+                && self.lagging_peer_applied_index(peer).is_none()
         };
         self.applied == self.commit_index
             && self.outbox.oldest_write().is_none()
@@ -91,8 +95,11 @@ impl Node {
         match &mut self.role {
             Role::Leader(leader) => {
                 leader.heartbeat_due = self.now.after(self.config.heartbeat_interval);
-                let alive = leader.peers.iter_mut().filter(|peer| !was_down(peer.id));
-                alive.for_each(|peer| peer.last_contact = self.now);
+                for peer in &mut leader.peers {
+                    if !was_down(peer.id) {
+                        peer.last_contact = self.now;
+                    }
+                }
             }
             Role::Follower(FollowerState { leader: Some(leader), .. }) if !was_down(leader.id) => {
                 let leader = leader.id;

@@ -79,7 +79,7 @@ pub(super) struct Leader {
     /// The leadership transfer in progress.
     pub(super) transfer: Option<LeadershipTransfer>,
     /// Whether this leader has tried to hand over because it has not loaded its state.
-    pub(super) gave_way: bool,
+    pub(super) tried_transfer_on_apply_lag: bool,
 }
 
 /// A transfer of leadership that is in progress.
@@ -175,7 +175,8 @@ impl Node {
     /// durable.
     pub(super) fn become_candidate(&mut self, kind: BallotKind) {
         debug_assert!(!matches!(self.role, Role::Leader(_)) && kind.binds());
-        let (term, id) = (self.hard_state.term.next(), self.config.id);
+        let term = self.hard_state.term.next();
+        let id = self.config.id;
         self.hard_state = HardState { term, voted_for: Some(id) };
         let campaign = self.new_campaign(kind);
         self.change_role(Role::Candidate(campaign));
@@ -204,7 +205,7 @@ impl Node {
             quorum_timeout_min: self.quorum_timeout_min(),
             excused_until: Instant::default(),
             heartbeat_due: self.now.after(self.config.heartbeat_interval),
-            gave_way: false,
+            tried_transfer_on_apply_lag: false,
             reads: VecDeque::new(),
             lease: Lease::new(self.now),
             transfer: None,

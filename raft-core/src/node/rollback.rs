@@ -92,8 +92,11 @@ impl Node {
     fn confront_if_diverged(&mut self, peer: NodeId, theirs: LogPosition, timestamp: Timestamp) {
         let Some((prev, entries)) = self.proof_of_divergence(theirs, timestamp) else { return };
         let Role::Leader(leader) = &mut self.role else { return };
-        let (round, commit) = (leader.round, self.commit_index);
-        if let Some(progress) = leader.peer_mut(peer).filter(|it| it.confronted < round) {
+        let round = leader.round;
+        let commit = self.commit_index;
+        if let Some(progress) = leader.peer_mut(peer)
+            && progress.confronted < round
+        {
             progress.confronted = round;
             self.send(peer, Message::AppendEntries { prev, entries, commit, round });
         }
@@ -110,9 +113,12 @@ impl Node {
             let own = own_at(theirs.index.min(self.commit_index));
             return Some((own.unwrap_or(self.log.base()), Entries::default()));
         }
-        let is_twin = |own: &&Entry| own.term == theirs.term && own.timestamp != timestamp;
-        let twin = self.log.get(theirs.index).filter(is_twin)?;
-        Some((own_at(twin.index.prev())?, Entries::from_iter([twin.clone()])))
+        let own = self.log.get(theirs.index)?;
+        let is_twin = own.term == theirs.term && own.timestamp != timestamp;
+        if !is_twin {
+            return None;
+        }
+        Some((own_at(own.index.prev())?, Entries::from_iter([own.clone()])))
     }
 
     /// The first leader whose log has contradicted this node's committed entries, which only disks
@@ -134,12 +140,16 @@ impl Node {
     fn shares_lineage_with(&self, peer: NodeId, origin: Origin) -> bool {
         let members = self.membership();
         let is_named = origin.directory.is_some() && origin.directory == members.directory(peer);
-        origin.cluster == self.cluster.or(members.cluster()) || origin.cluster.is_none() && is_named
+        origin.cluster == self.cluster.or(members.cluster())
+            || (origin.cluster.is_none() && is_named)
     }
 
     /// Checks a log that the other rules would elect, and returns the reported entry that it lacks.
     pub(super) fn block_election_of(&mut self, last: LogPosition) -> Option<LogPosition> {
-        let PeerCommit { peer, position } = self.peer_commit.filter(|it| last < it.position)?;
+        let PeerCommit { peer, position } = self.peer_commit?;
+        if last >= position {
+            return None;
+        }
         if self.membership().is_quorum(|id| id == self.config.id) {
             return None; // The only voter.
         }
@@ -181,6 +191,7 @@ impl Node {
         };
         // An earlier release may have stored less of a configuration.
         let has_command = |it: &Entry| matches!(it.payload, Payload::Command(_));
-        own.timestamp != entry.timestamp || (has_command(own) || has_command(entry)) && own != entry
+        let is_comparable = has_command(own) || has_command(entry);
+        own.timestamp != entry.timestamp || (is_comparable && own != entry)
     }
 }

@@ -36,9 +36,10 @@ pub(super) struct Overtaken {
 }
 
 impl Overtaken {
-    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
-        self.since = self.since.max(core::mem::take(&mut self.grace_ends));
-        forgetting.normalize_timer_start(&mut self.since, timeout, Alarm::Disk);
+    pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
+        self.since = self.since.max(self.grace_ends);
+        self.grace_ends = Instant::default();
+        normalizer.normalize_timer_start(&mut self.since, timeout, Alarm::Disk);
     }
 }
 
@@ -66,7 +67,8 @@ impl Node {
     /// Call this when the commit index has risen.
     pub(super) fn measure_commit(&mut self) {
         let Some(took) = self.commit_time.stop_at(self.commit_index.0, self.now) else { return };
-        let (mut estimate, timeout) = (self.commit_estimate(), self.config.election_timeout);
+        let mut estimate = self.commit_estimate();
+        let timeout = self.config.election_timeout;
         self.former_commit_time = self.former_commit_latency() / 2;
         if took.saturating_mul(FAR_QUICKER) < estimate.get() {
             self.former_commit_time = self.former_commit_time.max(estimate.get());
@@ -108,11 +110,15 @@ impl Node {
         if self.overtaken.is_some_and(|it| durable < it.goal) {
             return;
         }
-        self.overtaken = (durable < self.commit_index).then(|| {
-            let missed = self.overtaken.filter(|_| self.is_disk_overtaken(self.now));
-            let grace_ends = missed.map_or(self.now.after(STALL_GRACE), |it| it.grace_ends);
-            Overtaken { goal: self.commit_index, since: self.now, grace_ends }
-        });
+        if durable >= self.commit_index {
+            self.overtaken = None;
+            return;
+        }
+        let grace_ends = match self.overtaken {
+            Some(missed) if self.is_disk_overtaken(self.now) => missed.grace_ends,
+            _ => self.now.after(STALL_GRACE),
+        };
+        self.overtaken = Some(Overtaken { goal: self.commit_index, since: self.now, grace_ends });
     }
 
     pub(super) fn disk_stall_deadline(&self) -> Instant {

@@ -26,40 +26,44 @@ impl Node {
     pub fn normalize_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
         let passed = passed.map_or(Alarm::ORIGIN, Alarm::fires_at);
-        let forgetting = TimeNormalizer { passed };
+        let normalizer = TimeNormalizer { passed };
         let timeout = self.config.election_timeout;
         self.now = Alarm::ORIGIN;
         self.random = Random::new(0);
-        forgetting.normalize_deadline(&mut self.sticky_until, Alarm::Stickiness);
-        forgetting.normalize_deadline(&mut self.election_deadline, Alarm::Election);
-        forgetting.normalize_deadline(&mut self.campaigns_from, Alarm::Election);
-        self.min_index_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));
-        self.snapshots.normalize_time(forgetting, timeout);
-        self.outbox.normalize_time(forgetting, timeout);
+        normalizer.normalize_deadline(&mut self.sticky_until, Alarm::Stickiness);
+        normalizer.normalize_deadline(&mut self.election_deadline, Alarm::Election);
+        normalizer.normalize_deadline(&mut self.campaigns_from, Alarm::Election);
+        for read in &mut self.min_index_reads {
+            read.normalize_time(normalizer);
+        }
+        self.snapshots.normalize_time(normalizer, timeout);
+        self.outbox.normalize_time(normalizer, timeout);
         // A latency only moves a deadline, and the caller tries each deadline at every step.
         self.backoff.normalize_time();
         self.commit_time = Stopwatch::default();
         self.former_commit_time = Duration::ZERO;
         self.commit_time_expiry = Alarm::ORIGIN;
         match (&self.role, &mut self.overtaken) {
-            (Role::Leader(_), Some(it)) => it.normalize_time(forgetting, timeout),
+            (Role::Leader(_), Some(overtaken)) => overtaken.normalize_time(normalizer, timeout),
             // Only a leader acts on it, and a new leader has all its entries on disk.
             _ => self.overtaken = None,
         }
         match &mut self.role {
-            Role::Follower(follower) => follower.reads.normalize_time(forgetting),
+            Role::Follower(follower) => follower.reads.normalize_time(normalizer),
             Role::PreCandidate(_) | Role::Candidate(_) => {}
             Role::Leader(leader) => {
-                forgetting.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
+                normalizer.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
                 leader.lease.clear();
                 leader.round_trip = Stopwatch::default();
                 // One alarm makes the peers silent and ends the quorum.
                 leader.quorum_timeout_min = Duration::ZERO;
                 leader.excused_until = Alarm::ORIGIN;
                 if let Some(transfer) = &mut leader.transfer {
-                    forgetting.normalize_deadline(&mut transfer.deadline, Alarm::Transfer);
+                    normalizer.normalize_deadline(&mut transfer.deadline, Alarm::Transfer);
                 }
-                leader.peers.iter_mut().for_each(|peer| peer.normalize_time(forgetting, timeout));
+                for peer in &mut leader.peers {
+                    peer.normalize_time(normalizer, timeout);
+                }
             }
         }
         self.debug_check_invariants();

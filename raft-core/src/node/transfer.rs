@@ -22,13 +22,13 @@ impl Node {
         if let Some(transfer) = &leader.transfer {
             return Err(TransferRefusal::InFlight { to: transfer.to });
         }
-        let to = match to {
+        let target = match to {
             Some(id) if id == self.config.id => return Err(TransferRefusal::AlreadyLeads),
             Some(id) if !self.membership().is_voter(id) => return Err(TransferRefusal::NotAVoter),
             Some(id) => leader.peer(id).filter(|peer| self.can_take_over(leader, peer)),
             None => self.best_successor(leader),
         };
-        let peer = to.ok_or(TransferRefusal::NotAlive)?;
+        let peer = target.ok_or(TransferRefusal::NotAlive)?;
         let to = peer.id;
         if let Some(applied) = self.lagging_peer_applied_index(peer) {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
@@ -83,8 +83,9 @@ impl Node {
             return;
         };
         let to = *to;
-        let complete = leader.peers.iter().any(|peer| peer.id == to && peer.match_index == last);
-        if *due && complete {
+        let has_whole_log =
+            leader.peers.iter().any(|peer| peer.id == to && peer.match_index == last);
+        if *due && has_whole_log {
             *due = false;
             leader.lease.revoke();
             self.send(to, Message::TimeoutNow);
