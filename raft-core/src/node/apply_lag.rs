@@ -1,10 +1,18 @@
 //! Apply lag: a node whose state machine lags behind the log does not lead while another can.
 //!
 //! The leader answers a write when its state machine has applied it, so a leader that still
-//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node defers its
-//! campaign: the leader does not hand over to it, it lets an election timeout pass before it
-//! campaigns, and if it is elected all the same, it hands over to the first node that is ready. If
-//! no other node leads, it does, because a slow leader is better than none.
+//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node is *loading*
+//! its state. Once it has applied nearly all committed entries, it is *caught up*, or *loaded*.
+//!
+//! A loading node gives way to the others in three places:
+//!
+//! 1. The leader does not transfer leadership to it.
+//! 2. It *defers* its campaign: it lets one election timeout pass, and campaigns at the next.
+//!    `gave_way` says that it has used up this one deferral. Each restart of the election timer
+//!    clears that flag.
+//! 3. If it is elected all the same, it hands over to the first node that is ready.
+//!
+//! If no other node leads, the loading node does, because a slow leader is better than none.
 //!
 //! Safety does not depend on this. A peer tells how much it has applied in
 //! [`Origin::applied`](crate::Origin::applied); without that the leader assumes that it is ready.
@@ -17,9 +25,11 @@ use crate::log::Log;
 use crate::progress::Progress;
 use crate::types::{LogIndex, NodeId};
 
-/// Whether a state machine that has applied the log up to `applied` has loaded its state. It has if
-/// it lacks no more committed entries than may be in flight to a peer: under load, that many are
-/// never applied yet.
+/// Whether a state machine that has applied the log up to `applied` is caught up.
+///
+/// Under load, even a healthy state machine is always somewhat behind the commit index. So it may
+/// lack as many bytes of committed entries as may be in flight to a peer. If it is behind the base
+/// of the log, it lacks compacted entries, and is not caught up.
 pub(super) fn is_apply_lag_within_limit(
     log: &Log,
     commit: LogIndex,
@@ -30,8 +40,9 @@ pub(super) fn is_apply_lag_within_limit(
 }
 
 impl Node {
-    /// The last report counts, not the highest: a peer that has restarted applies its log again. The
-    /// next message corrects a late one.
+    /// Notes how far a peer has applied the log. The last report counts, not the highest, because a
+    /// peer that has restarted applies its log again. If a report arrives out of order, the next
+    /// message corrects it.
     pub(super) fn track_peer_applied(&mut self, peer: NodeId, index: LogIndex) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(peer)
@@ -61,12 +72,14 @@ impl Node {
         peer.applied.filter(|&applied| !self.is_applied_index_caught_up(applied))
     }
 
-    /// Lets one election timeout pass for the other nodes, if this node has not loaded its state.
-    /// It campaigns at the next one, or as soon as it has loaded its state.
+    /// Call this when the election timer expires. Returns true if this node does not campaign yet,
+    /// because it is loading and has not given way before. It then campaigns at the next timeout,
+    /// or as soon as it has loaded its state.
     pub(super) fn try_defer_campaign(&mut self) -> bool {
         if self.gave_way || self.is_state_machine_caught_up() {
             return false;
         }
+
         self.events
             .push(Event::CampaignDeferred { applied: self.applied, commit: self.commit_index });
         self.become_follower(self.hard_state.term); // This forgets the leader, as a candidate does.
@@ -75,20 +88,24 @@ impl Node {
         true
     }
 
-    /// Lets this node campaign as soon as it has loaded its state.
+    /// Makes the election timer expire at once, if this node has deferred its campaign and has
+    /// loaded its state since.
     pub(super) fn resume_deferred_campaign(&mut self) {
         if self.gave_way && self.is_state_machine_caught_up() {
             self.election_deadline = self.election_deadline.min(self.now);
         }
     }
 
-    /// Stops giving way, because a candidate lacks entries that this node has: perhaps only this
-    /// node has them and can win. But a leader that is alive may hold a lease, which relies on the
-    /// full election timeout.
+    /// Lets a loading node campaign soon, because it has refused a candidate whose log is behind.
+    /// Perhaps only this node has the missing entries, and then no other node can win.
+    ///
+    /// This does nothing while a leader is alive. That leader may hold a lease, which relies on
+    /// its followers waiting for the full election timeout.
     pub(super) fn cancel_campaign_deferral(&mut self) {
         if !self.is_state_machine_caught_up() && !self.leader_is_alive() {
             let soon = self.now.after(self.config.heartbeat_interval);
             self.election_deadline = self.election_deadline.min(soon);
+            // The deferral counts as used up, so that the node campaigns at this deadline.
             self.gave_way = true;
         }
     }
@@ -100,6 +117,7 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return;
         };
+
         let first_of_term = leader.opening;
         let is_behind = self.applied < first_of_term
             && first_of_term <= self.commit_index
@@ -107,15 +125,18 @@ impl Node {
         if leader.tried_transfer_on_apply_lag || !is_behind {
             return;
         }
+
         let is_ready = |peer: &&Progress| {
             let is_loaded =
                 peer.applied.is_some() && self.lagging_peer_applied_index(peer).is_none();
-            // A slow leader is better than one that the caller knows to be ineligible.
+            // With a preference of 0, the caller has marked the peer as ineligible to lead. A slow
+            // leader is better than that one.
             is_loaded && peer.preference != Some(0)
         };
         let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
         let best = able.filter(is_ready).max_by_key(|peer| (peer.preference, peer.match_index));
         let Some(successor) = best else { return };
+
         if self.start_transfer(Some(successor.id)).is_ok()
             && let Role::Leader(leader) = &mut self.role
         {

@@ -1,12 +1,20 @@
-//! Election backoff: an election must fit into its timeout (§5.6), so a node that finds the others
-//! slow gives it more time.
+//! Election backoff: an election must fit into its timeout (§5.6). If links or disks are so slow
+//! that a vote takes longer, no election ever ends. So a node measures how long votes take, and
+//! lengthens its election timer to a multiple of that latency.
 //!
-//! The evidence is how long answers and syncs have taken, never silence. It is dropped when a leader
-//! is known, so the next failover begins with the configured timeout. Two waits never grow:
+//! A *ballot* names one campaign for votes or pre-votes, and each answer repeats it. The node
+//! remembers when it sent each ballot, and so can time the answers. It also times the *sync*, the
+//! write that makes its own vote durable. Only these measurements lengthen the timer, never
+//! silence. They are dropped when a leader is known, so the next failover begins with the
+//! configured timeout.
 //!
-//! - That for a leader's heartbeat, on which stickiness and leases rest. A follower that times out too
-//!   early does no harm: the next heartbeat ends its pre-vote before the slow answers arrive.
-//! - That between pre-votes, so that a partition heals at once. Instead, late answers still count.
+//! Two waits never grow:
+//!
+//! - The wait for a leader's heartbeat, because leader stickiness and leases rest on it. A follower
+//!   that times out too early does no harm: the next heartbeat ends its pre-vote before the slow
+//!   answers arrive.
+//! - The wait between pre-votes, so that an election follows at once when a partition heals.
+//!   Instead, late answers to an earlier pre-vote count for the current one.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -18,26 +26,31 @@ use crate::message::{Ballot, BallotKind};
 use crate::status::RoleKind;
 use crate::types::{Instant, LogPosition, NodeId};
 
-/// How many ballots a node remembers. They are an election timeout apart, unless a link comes up.
+/// How many sent ballots a node remembers. It sends about one in each election timeout, and an
+/// extra one when a link comes up.
 const BALLOTS_MAX: usize = 32;
 
 /// The latencies that a node has measured since it last knew a leader.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct ElectionBackoff {
     pub(super) wait: ElectionWait,
+    /// The latest ballots, oldest first.
     sent: VecDeque<SentBallot>,
     voters: BTreeMap<NodeId, VoterLatency>,
     /// The time to store this node's own term and vote.
     sync: Estimate,
 }
 
-/// The purpose of the election timer, with its length as a multiple of the latency.
+/// What the election timer waits for. The number of a variant is the least length of that wait, as
+/// a multiple of the election latency.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) enum ElectionWait {
+    /// A heartbeat or the next pre-vote: the configured timeout applies.
     #[default]
     Configured = 0,
+    /// The votes for this node.
     OwnElection = 2,
-    /// Long enough for that node to begin its second attempt.
+    /// The election of another node. This is long enough for that node to begin its second attempt.
     OtherCandidate = 4,
 }
 
@@ -45,15 +58,16 @@ pub(super) enum ElectionWait {
 struct SentBallot {
     ballot: Ballot,
     at: Instant,
-    /// It is a pre-vote, and this node has been a pre-candidate ever since.
+    /// Whether late answers may still count: the ballot is a pre-vote, and this node has been a
+    /// pre-candidate ever since it sent it.
     is_open: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct VoterLatency {
-    /// A round trip.
+    /// How long the answer to a pre-vote takes: a round trip.
     pre_vote: Estimate,
-    /// A round trip and the voter's sync.
+    /// How long the answer to a vote takes: a round trip and the voter's sync.
     vote: Estimate,
 }
 
@@ -85,7 +99,8 @@ impl ElectionBackoff {
         }
     }
 
-    /// Without time, each answer to an open pre-vote is in time, and each wait may end at any step.
+    /// Forgets all times, for a model checker. The checker may end any wait at any step, so the
+    /// latencies do not matter. Only the open pre-votes stay, and each answer to them is in time.
     pub(super) fn normalize_time(&mut self) {
         let Self { wait, sent, voters, sync } = self;
         *wait = ElectionWait::Configured;
@@ -103,13 +118,15 @@ impl ElectionBackoff {
 }
 
 impl Node {
-    /// Election backoff: how long a vote takes, with its round trip and its sync, as far as this node
-    /// has measured since it last knew a leader. An election gets two to four times as long, if that
-    /// is more than the [election timeout](crate::Config::election_timeout). It is at most 16 of those.
+    /// Election backoff: how long a vote takes, with its round trip and its sync, as far as this
+    /// node has measured since it last knew a leader. The result is at most 16
+    /// [election timeouts](crate::Config::election_timeout). An election gets two to four times as
+    /// long, if that is more than one election timeout.
     #[must_use]
     pub fn election_latency(&self) -> Duration {
         let sync = self.backoff.sync.get();
-        // Until a vote has shown better, the voter's disk counts as being as slow as this one.
+        // The answer to a pre-vote needs no sync, so it says nothing about the voter's disk. That
+        // disk counts as being at least as slow as this node's.
         let vote_time =
             |voter: &VoterLatency| voter.vote.get().max(voter.pre_vote.get().saturating_add(sync));
         let slowest = self.backoff.voters.values().map(vote_time).max().unwrap_or(sync);
@@ -127,16 +144,19 @@ impl Node {
         }
     }
 
-    /// Waits for the election of this node or another one.
+    /// Lengthens the running election timer for an election that has begun with a ballot of `kind`.
     pub(super) fn await_election(&mut self, wait: ElectionWait, kind: BallotKind) {
         self.backoff.wait = wait;
         if kind == BallotKind::Transfer {
-            // No pre-vote has measured anything, but a commit takes a round trip and a sync too.
+            // A leadership transfer skips the pre-vote, so nothing has been measured. A commit
+            // takes a round trip and a sync too, so its latency stands in, under this node's id.
             self.backoff.voters.entry(self.config.id).or_default().vote = self.commit_estimate();
         }
     }
 
-    /// Breaks the tie of a split vote. Jitter cannot, if a message takes longer than its range.
+    /// Breaks the tie between two candidates of one term. Random jitter cannot do that if a message
+    /// takes longer than the range of the jitter. So the candidate with the older log, or else the
+    /// lower id, waits longer, and the rival's next attempt comes first.
     pub(super) fn on_rival_candidate(&mut self, rival: NodeId, last: LogPosition) {
         if self.role.kind() == RoleKind::Candidate
             && (last, rival) > (self.log.last(), self.config.id)
@@ -145,7 +165,8 @@ impl Node {
         }
     }
 
-    /// Whether an answer to an earlier pre-vote counts: it is no later than others have led this node to expect.
+    /// Whether an answer to an earlier pre-vote counts for the current one. That pre-vote must be
+    /// open, and the answer no later than the latencies measured so far allow.
     pub(super) fn is_pre_vote_in_time(&self, ballot: Ballot) -> bool {
         let timeout = self.timeout_for(self.election_latency());
         self.backoff.find(ballot).is_some_and(|it| it.is_open && self.now.since(it.at) < timeout)
@@ -162,7 +183,7 @@ impl Node {
         estimate.record(self.now.since(sent.at), Decay::Quick, self.config.election_timeout);
     }
 
-    /// How long this node waits for an answer that has lately taken this long.
+    /// How long this node waits for an answer, if such answers have lately taken `latency`.
     pub(super) fn timeout_for(&self, latency: Duration) -> Duration {
         self.config.election_timeout.max(latency.saturating_mul(2))
     }

@@ -1,5 +1,12 @@
-//! CheckQuorum (thesis §6.2): a leader that hears from no majority steps down. Reads and leases do not
-//! rely on this, so the timeout may exceed the election timeout, and follow the round trip.
+//! CheckQuorum (thesis §6.2): a leader that hears from no majority steps down.
+//!
+//! Reads and leases do not rely on this check, so its timeout may exceed the election timeout. The
+//! leader numbers its *rounds* of heartbeats, and times how long a majority takes to answer one.
+//! The timeout grows with that round trip, so that slow links alone do not depose a leader.
+//!
+//! If links turn slow all at once, the leader steps down before it has measured them, and the
+//! answers arrive afterwards. Once a majority has answered, the former leader has a *late quorum*,
+//! and campaigns without a pre-vote.
 
 use core::time::Duration;
 
@@ -10,26 +17,33 @@ use crate::event::Event;
 use crate::latency::Decay;
 use crate::types::{Instant, NodeId};
 
-/// A leader waits for a majority for at least so many election timeouts. When links turn slow, a follower
-/// misses heartbeats for one way of the trip, but the leader misses answers for both. More would prolong
-/// the outage under a leader that is heard but hears nothing, because its followers refuse their votes.
+/// A leader waits for a majority for at least so many election timeouts.
+///
+/// When links turn slow, a follower's gap between heartbeats is the added delay of one way, but the
+/// leader's gap between answers is that of both ways. So the leader needs twice a follower's
+/// timeout. A longer wait would prolong the outage under a leader that can send but not receive:
+/// its followers still hear it, and so refuse their votes to others.
 const QUORUM_TIMEOUTS: u32 = 2;
 
-/// A round trip raises the estimate by at most this part of itself. So slow links lengthen the timeout,
-/// but the retransmissions of a leader that loses packets do not: the others do better without it.
+/// A measured round trip raises the estimate by at most its own length divided by this. So links
+/// that stay slow lengthen the timeout step by step. The occasional retransmissions of a leader
+/// that loses packets do not, which is intended: the others do better without that leader.
 const RISE_DIVISOR: u32 = 16;
 
 impl Node {
-    /// Keeps a leader from stepping down before `until` for lack of answers, and replaces an earlier such
-    /// time. This is for a leader that was [idle](Self::is_idle), and so does not know how slow its links have
-    /// become, while the caller's failure detector sees a majority.
+    /// Keeps a leader from stepping down before `until` for lack of answers. Each call replaces the
+    /// time of the one before.
+    ///
+    /// This is for a leader that was [idle](Self::is_idle), and so does not know how slow its links
+    /// have become. Use it while the caller's failure detector sees a majority.
     pub fn postpone_quorum_check(&mut self, until: Instant) {
         if let Role::Leader(leader) = &mut self.role {
             leader.excused_until = until;
         }
     }
 
-    /// Call this when a peer has confirmed a round.
+    /// Updates the estimate of the round trip, if a majority has answered the round that is being
+    /// timed. Call this when a peer has answered a round.
     pub(super) fn measure_round_trip(&mut self) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -39,6 +53,9 @@ impl Node {
         }
         let confirmed = confirmed_round(self.configurations.current(), leader);
         let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) else { return };
+
+        // While the check is postponed, the estimate dates from before the leader was idle. Then
+        // the sample counts in full.
         let estimate = leader.round_trip.estimate.get();
         let is_outdated = self.now < leader.excused_until;
         let sample =
@@ -57,6 +74,7 @@ impl Node {
 
     /// The time at which a leader steps down unless it hears from a majority.
     pub(super) fn quorum_deadline(&self, leader: &Leader) -> Instant {
+        // The leader is not among its own peers, and counts as heard at this moment.
         let last_contact = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
         let majority_heard_at = self.membership().quorum_value(last_contact);
         let timeout = self.contact_timeout(leader).max(leader.quorum_timeout_min);
@@ -70,11 +88,13 @@ impl Node {
         self.events.push(Event::QuorumLost { term });
         self.become_follower(term);
         if let Role::Follower(follower) = &mut self.role {
+            // This starts the count towards a late quorum.
             follower.late_followers.insert(self.config.id);
         }
     }
 
-    /// Notes an answer that has come too late to keep this node the leader.
+    /// Handles an answer to AppendEntries at a node that does not lead. If this node has led the
+    /// term and lost its quorum, the answer counts towards a late quorum.
     pub(super) fn on_late_answer(&mut self, from: NodeId) {
         let counts = self.membership().is_voter(from) && !self.has_late_quorum();
         let Role::Follower(follower) = &mut self.role else { return };
@@ -82,19 +102,25 @@ impl Node {
         if !counts || !has_lost_quorum {
             return;
         }
+
         follower.late_followers.insert(from);
         if self.has_late_quorum() {
             let timeout = self.config.election_timeout;
-            // The answers took longer than that, and so will the votes.
+            // The answers took longer than the quorum timeout, and so will the votes. The election
+            // backoff must allow for that.
             self.backoff.on_round_trip(from, self.quorum_timeout_min(), timeout);
-            // Late in the range of the timeout, because perhaps only this node's links are bad.
+            // Perhaps only this node's links are bad. So it campaigns late in the range of the
+            // randomized timeout, which gives the others time to elect one of themselves.
             self.election_deadline = self.now.after(timeout).after(timeout / 4 * 3);
         }
     }
 
-    /// Whether a majority has answered since this node lost its quorum: links have suddenly become
-    /// slow. That replaces its pre-vote, so it asks for votes before the slow pre-votes of the others
-    /// can split them. No other node leads this term, so the next one deposes nobody.
+    /// Whether a majority has answered since this node lost its quorum, which shows that links have
+    /// suddenly become slow.
+    ///
+    /// These answers replace the node's pre-vote. So it asks for votes before the other nodes have
+    /// finished their slow pre-votes and can split the votes. Skipping the pre-vote is harmless:
+    /// no other node leads this term, so starting the next term deposes nobody.
     pub(super) fn has_late_quorum(&self) -> bool {
         let Role::Follower(follower) = &self.role else { return false };
         self.membership().is_quorum(|id| follower.late_followers.contains(&id))

@@ -1,7 +1,23 @@
 //! Elections (§5.2), the up-to-date rule (§5.4.1), pre-votes and stickiness (thesis §9.6, §4.2.3).
 //!
-//! `campaign` → `on_request_vote` at the others → `on_request_vote_reply` back at the candidate,
-//! twice: first as a pre-vote that binds no voter, then as a vote.
+//! `campaign` → `on_request_vote` at the others → `on_request_vote_reply` back at the candidate →
+//! `tally_votes`. This exchange happens twice:
+//!
+//! 1. In the *pre-vote*, a pre-candidate asks whether it would be elected. It keeps its term, and
+//!    the voters promise nothing, so a node that cannot win disturbs no leader.
+//! 2. In the *vote*, the candidate starts a new term. This answer *binds*: a voter stores it, and
+//!    votes for no other node in that term.
+//!
+//! A *ballot* names one such exchange and its kind. Each answer repeats the ballot of its request.
+//! *Stickiness* means that a node which has lately heard from a leader helps no candidate.
+//!
+//! Raft assumes that disks keep what they have synced. Three additions cover disks that do not:
+//!
+//! - A voter also demands the entries that it may have acknowledged and lost (`lost_in`).
+//! - No node elects a log that ends before an entry which a peer has reported as committed
+//!   (`block_election_of`).
+//! - A vote goes to a node id together with its *directory*, the random id of its data directory.
+//!   A node that returns with an empty disk is another candidate.
 //!
 //! A leader's last messages can arrive after it has died. They restart the followers' timers, and
 //! so can delay the election by one timeout.
@@ -19,6 +35,8 @@ use crate::types::{LogPosition, NodeId};
 impl Node {
     /// Starts a campaign, usually with a pre-vote, because this node has heard from no leader.
     pub(super) fn campaign(&mut self) {
+        // A leader that stepped down for lack of answers has a late quorum if a majority has
+        // answered since. Those answers replace the pre-vote.
         if self.has_late_quorum() && self.block_election_of(self.log.last()).is_none() {
             self.become_candidate(BallotKind::Vote);
         } else {
@@ -28,14 +46,18 @@ impl Node {
         self.count_own_vote();
     }
 
+    /// Sends the ballot of the running campaign to all other voters.
     pub(super) fn request_votes(&mut self) {
         let (Role::PreCandidate(campaign) | Role::Candidate(campaign)) = &self.role else {
             return;
         };
         let ballot = campaign.ballot;
+        // The backoff times the answers, to lengthen the timeout where elections are slow. A
+        // pre-vote leaves at once. A vote waits for the disk, so `count_own_vote` starts its clock.
         if !ballot.kind.binds() {
             self.backoff.on_ballot_sent(ballot, self.now);
         }
+
         let last = self.log.last();
         let membership = self.membership();
         let others =
@@ -45,8 +67,9 @@ impl Node {
         }
     }
 
-    /// Handles a request for this node's vote. `precheck_message` has already refused it if a
-    /// leader is alive.
+    /// Handles a request for this node's vote or pre-vote, from a candidate whose log ends at
+    /// `last`. `precheck_message` has already dropped the request if stickiness forbids an answer.
+    /// Otherwise this node is in the term of the request by now.
     pub(super) fn on_request_vote(
         &mut self,
         from: NodeId,
@@ -60,6 +83,7 @@ impl Node {
         {
             refusal = Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
+
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
             // A pre-vote promises nothing and resets no timer.
@@ -75,16 +99,23 @@ impl Node {
                 self.await_election(ElectionWait::OtherCandidate, ballot.kind);
             }
         }
+
+        // A node whose state machine lags lets the others campaign first. But this candidate's log
+        // is behind, so perhaps only this node can win.
         if matches!(refusal, Some(VoteRefusal::LogBehind { .. })) {
             self.cancel_campaign_deferral();
         }
+        // If this node is a candidate too, one of the two waits longer before its next attempt.
         if ballot.kind.binds() {
             self.on_rival_candidate(from, last);
         }
+
         // The outbox keeps the reply until the vote is durable.
         self.send(from, Message::RequestVoteReply { ballot, granted: refusal.is_none() });
     }
 
+    /// Applies the two rules for a vote: the candidate's log is up-to-date, and this node has voted
+    /// for no other node in this term. Only the first rule applies to a pre-vote.
     fn vote_rejection_reason(
         &self,
         from: NodeId,
@@ -98,7 +129,10 @@ impl Node {
         if last < needed {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
-        // The vote record has only the number, so after a restart no directory gets the vote again.
+
+        // The same candidate may get the vote again. But only its id is stored on disk, not its
+        // directory. So if this node restarts after its vote, it refuses every candidate of that
+        // term that names a directory.
         if kind.binds()
             && let Some(voted_for) = self.hard_state.voted_for
             && (voted_for, self.voted_directory) != (from, origin.directory)
@@ -110,9 +144,11 @@ impl Node {
 
     /// Handles an answer to this node's request for votes.
     pub(super) fn on_request_vote_reply(&mut self, from: NodeId, ballot: Ballot, granted: bool) {
-        // In this order, so that one stray answer does not vouch for itself.
+        // Judge the answer before measuring it. A very late answer raises the expected latency, and
+        // could then pass as being in time.
         let is_in_time = self.is_pre_vote_in_time(ballot);
         self.measure_vote_reply(from, ballot);
+
         let is_voter = self.membership().is_voter(from);
         let campaign = match &mut self.role {
             Role::PreCandidate(campaign) | Role::Candidate(campaign)
@@ -120,6 +156,8 @@ impl Node {
             {
                 campaign
             }
+            // On slow links, the next pre-vote begins before the answers arrive. So an answer to an
+            // earlier pre-vote counts too, if it is no later than the measured latency allows.
             Role::PreCandidate(campaign) if is_in_time => campaign,
             _ => return self.report_ignored_input(Some(from), Ignored::StaleReply),
         };
@@ -132,15 +170,16 @@ impl Node {
         }
     }
 
-    /// Counts the candidate's own vote, which must be durable like any other. A pre-vote need not
-    /// be.
+    /// Counts this node's vote for itself. A pre-vote counts at once. A vote must be durable like
+    /// any other, so this is called again whenever a write has become durable.
     pub(super) fn count_own_vote(&mut self) {
         let id = self.config.id;
         match &mut self.role {
             Role::PreCandidate(campaign) => campaign.record_vote(id),
             Role::Candidate(campaign) if self.outbox.is_durable(self.hard_state) => {
                 if !campaign.granted.contains(&id) {
-                    // Only now do the requests for votes leave, and the answers need their time.
+                    // The outbox has held the requests back until this vote was durable. They leave
+                    // only now, so the answers get a full election timeout from here.
                     let earliest = self.now.after(self.config.election_timeout);
                     self.election_deadline = self.election_deadline.max(earliest);
                     self.backoff.on_ballot_sent(campaign.ballot, self.now);
@@ -160,7 +199,10 @@ impl Node {
         if !self.membership().is_quorum(|id| campaign.granted.contains(&id)) {
             return;
         }
+
         let kind = campaign.ballot.kind;
+        // Even a majority does not elect this node if its log ends before a committed entry that a
+        // peer has reported. Those voters may run on old copies of their disks.
         if self.block_election_of(self.log.last()).is_some() {
             return;
         }
@@ -173,30 +215,38 @@ impl Node {
         }
     }
 
-    /// Shortens the wait for a leader whose process has ended. The others need about a heartbeat to
-    /// notice it too, and would refuse their votes before that. Random jitter on top separates the
-    /// candidates (§5.2), by several syncs of a slow disk.
+    /// Handles the caller's notice that the process of a peer has ended. If that was the leader,
+    /// this node ends its stickiness, and campaigns before its election timeout is over.
     pub(super) fn on_peer_gone(&mut self, peer: NodeId) {
         let follows = matches!(self.role, Role::Follower(_)) && self.leader() == Some(peer);
-        // A lease relies on the full election timeout, even if its holder has ended.
+        // If leases are on, the wait stays. A lease relies on the full election timeout, even if
+        // its holder has ended.
         if !follows || self.config.lease_clock_drift_ppm.is_some() {
             return;
         }
+
+        // The others need about a heartbeat interval to notice the end too, and would refuse their
+        // votes before that. The jitter separates the candidates (§5.2). Its range is wide enough
+        // for several syncs of a slow disk.
         let jitter = self.random.duration_below(self.config.election_timeout / 2);
         let soon = self.now.after(self.config.heartbeat_interval).after(jitter);
         self.election_deadline = self.election_deadline.min(soon);
         self.sticky_until = self.now;
     }
 
-    /// Repeats a pre-vote that could not reach a voter, as after a start that has outlasted the
-    /// election timeout. A pre-candidate has had its wait for a leader, and a pre-vote deposes none
-    /// (thesis §9.6). Both ends of a link see it come up at once, so jitter separates them (§5.2).
+    /// Repeats a pre-vote early when the link to a voter comes up, because the last request may not
+    /// have reached that voter. This happens if connecting takes longer than an election timeout.
+    ///
+    /// The early attempt is harmless: a pre-candidate has already waited for a leader, and a
+    /// pre-vote deposes none (thesis §9.6).
     pub(super) fn on_peer_connected(&mut self, peer: NodeId) {
         let Role::PreCandidate(campaign) = &self.role else { return };
         let awaits_answer = self.membership().is_voter(peer) && !campaign.granted.contains(&peer);
 
-        // A node that still loads its state would give way at its timer, and not ask again.
+        // A node whose state machine lags would not ask again at its timer. It would become a
+        // follower, to let the others campaign first.
         if awaits_answer && self.is_state_machine_caught_up() {
+            // Both ends of a link see it come up at once, so jitter separates them (§5.2).
             let jitter = self.random.duration_below(self.config.heartbeat_interval);
             self.election_deadline = self.election_deadline.min(self.now.after(jitter));
         }

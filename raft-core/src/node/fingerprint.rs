@@ -6,10 +6,11 @@ use super::Node;
 
 impl Node {
     /// Hashes all state that can influence what this node does from now on: two nodes with the same
-    /// hash give the same outputs for the same inputs. The numbers of receipts are left out: the
-    /// receipts of one node are not valid for the other.
+    /// hash give the same outputs for the same inputs. The numbers that match a write with its
+    /// receipt are left out, so the receipts of one node are not valid for the other.
     ///
-    /// The hash includes moments; see [`Node::normalize_time`].
+    /// The hash includes the clock and all deadlines. To compare nodes regardless of time, call
+    /// [`Node::normalize_time`] first.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         // Without `..`, so that a new field cannot be forgotten.
         let Self {
@@ -41,6 +42,7 @@ impl Node {
             losses,
             peer_commit,
             compacted_terms,
+            // Only the caller reads this field. The node does not act on it.
             contradicted_by: _,
             request_count,
             proposals,

@@ -1,9 +1,20 @@
-//! Member and cluster identity. A member is a number *and* a directory; with that pair as the
-//! server's id, the proofs of the paper also cover a node that replaces another under its number.
+//! Member and cluster identity.
+//!
+//! A node that comes back with an empty disk has its old *number*, its `NodeId`, but has lost its
+//! votes and its log. It must not count as the member that it was. So each data directory gets a
+//! random id, called the *directory*, and configurations record it. A member is a number *and* a
+//! directory. With that pair as the server's id, the proofs of the paper also cover a node that
+//! replaces another under its number.
+//!
+//! A cluster has an id of the same type. A configuration that records it *names* the cluster. The
+//! sender's directory and cluster id come beside each message, in its `Origin`. Two rules follow:
 //!
 //! 1. A vote, an acknowledgement or a read confirmation counts for a member only if it comes from
 //!    the directory that the configuration in effect names. A node's vote goes to one directory.
 //! 2. The id of the cluster never changes, and a node takes no message from another cluster.
+//!
+//! A directory can also lose entries and stay the same member, when a damaged log is repaired. It
+//! then raises its *disk epoch*, and what it acknowledged in an earlier epoch no longer counts.
 
 use super::Node;
 use super::role::Role;
@@ -22,8 +33,8 @@ pub(super) struct PeerDisk {
 }
 
 impl Node {
-    /// Feeds in a message, with the [`origin`](Self::origin) of its sender. The message may be late,
-    /// repeated, out of order or nonsense. Read `now` as for [`step`](Self::step).
+    /// Feeds in a message, with the [`origin`](Self::origin) of its sender. The message may be
+    /// late, repeated, out of order or nonsense. Read `now` as for [`step`](Self::step).
     pub fn receive(&mut self, now: Instant, origin: Origin, envelope: Envelope) {
         self.advance_clock(now);
         self.on_message(origin, envelope);
@@ -44,7 +55,8 @@ impl Node {
     }
 
     /// The id of the cluster: its committed [name](crate::Membership::cluster), or the directory of
-    /// the only voter of an unnamed cluster. `None` until this node knows it; then it never changes.
+    /// the only voter of an unnamed cluster. `None` until this node knows it; then it never
+    /// changes.
     #[must_use]
     pub const fn cluster_id(&self) -> Option<DirectoryId> {
         self.cluster
@@ -59,9 +71,10 @@ impl Node {
         }
     }
 
-    /// Whether this node leads, and the peer has answered a round of heartbeats that began after its
-    /// addition. If connections can outlast a removal, wait for this before you record a learner's
-    /// directory: earlier answers may be late ones of the node that had its number before.
+    /// Whether this node leads, and the peer has answered a round of heartbeats that began after
+    /// its addition. If connections can outlast a removal, wait for this before you record a
+    /// learner's directory: earlier answers may be late ones of the node that had its number
+    /// before.
     #[must_use]
     pub fn has_answered_since_added(&self, peer: NodeId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
@@ -75,8 +88,10 @@ impl Node {
         }
         let members = self.membership();
         let last = self.log.last();
-        // No other node can name the cluster first. A damaged log may have lost the other voters,
-        // and a crash brings them back if their removal is not durable.
+
+        // An only voter need not wait for a commit, because no other node can name the cluster
+        // first. But it must be sure that it is alone. A crash brings the other voters back if
+        // their removal is not durable, and a damaged log may have lost the entries that add them.
         let is_alone = members.voters() == [self.config.id]
             && !members.is_joint()
             && self.configurations.current_index() <= self.log.durable_index()
@@ -99,9 +114,12 @@ impl Node {
         if !self.membership().has_other_directory(envelope.from, origin.directory) {
             return None;
         }
-        // The sender may have replaced that member in entries that this log lacks, and then it
-        // knows the cluster's id. Like any server outside of the configuration it may campaign and
-        // lead (thesis §4.1), but it counts for nothing here.
+
+        // The configuration has another directory for the sender's number. The sender may have
+        // replaced that member in entries that this log lacks, and then it knows the cluster's id.
+        // Like any server outside of the configuration, it may campaign and lead (thesis §4.1), so
+        // the messages of a candidate or a leader pass. Those of a voter or a follower never do,
+        // because they would count for the member that the configuration names.
         let may_be_successor = origin.cluster == self.cluster.or(self.membership().cluster());
         match envelope.message {
             Message::RequestVote { .. }
@@ -117,11 +135,13 @@ impl Node {
         }
     }
 
-    /// Whether this node may answer a request for its vote. A candidate whose configuration names
-    /// no directory would count the vote for the node that had this number before.
+    /// Whether this node may answer a request for its vote. As a rule, its own log must show that
+    /// the member with its number is this node. Otherwise a candidate whose configuration names no
+    /// directory would count the vote for the node that had this number before.
     pub(super) fn may_vote(&self, candidate: Origin) -> bool {
-        // A damaged log may have lost the entry that names this node. A candidate that knows the
-        // cluster's id has a log that names directories.
+        // The exception is a damaged log, which may have lost the entry that names this node. Such
+        // a node may still answer a candidate that knows the cluster's id: that candidate's log
+        // names directories, so it can tell whose vote this is.
         let is_degraded = self.log.last() < self.lost_in(candidate.cluster);
         self.configurations.matches_node_identity(&self.config)
             || (is_degraded && candidate.cluster.is_some())
@@ -134,8 +154,8 @@ impl Node {
         self.disks.iter().find(is_senders).map_or(DiskEpoch::default(), |it| it.disk_epoch)
     }
 
-    /// Notes the disk of a peer. If that is another one than before, what the peer has acknowledged
-    /// no longer counts.
+    /// Notes the directory and the disk epoch of a peer. If either has changed, what the peer has
+    /// acknowledged no longer counts.
     pub(super) fn track_peer_disk_epoch(
         &mut self,
         from: NodeId,
@@ -151,12 +171,15 @@ impl Node {
             known.directory = known.directory.or(disk.directory);
             return;
         }
+
+        // A sender that is not the member with its number must not reset that member's progress.
         if self.membership().has_other_directory(from, disk.directory) {
             return;
         }
-        // Only members and a leader's peers count, which bounds this list. A leader still counts
-        // the acknowledgements of nodes that are about to leave, because their removal may be
-        // truncated.
+
+        // Only members and a leader's peers are tracked, which bounds the list. A leader's peers
+        // include nodes that are about to leave. It still counts their acknowledgements, because
+        // the entry that removes them may be truncated.
         let is_tracked = self.membership().contains(from)
             || matches!(&self.role, Role::Leader(leader) if leader.peer(from).is_some());
         match self.disks.iter_mut().find(|it| it.id == from) {
@@ -171,7 +194,8 @@ impl Node {
         self.reset_progress(from);
     }
 
-    /// Forgets what other directories have acknowledged before the configuration named these.
+    /// Forgets each peer's disk for which the configuration names another directory, and what that
+    /// disk has acknowledged. It is not the disk of the member with that number.
     pub(super) fn reset_replaced_peers(&mut self) {
         let is_replaced =
             |node: &Self, it: &PeerDisk| node.membership().has_other_directory(it.id, it.directory);

@@ -24,6 +24,7 @@ impl Node {
         match &self.role {
             Role::Leader(leader) => {
                 assert_eq!(self.hard_state.voted_for, Some(self.config.id), "leads without a vote");
+                // `opening` is the index of the entry that the leader appended when it was elected.
                 let opening = self.log.term_at(leader.opening);
                 let compacted = leader.opening < self.log.base().index;
                 assert!(compacted || opening == Some(self.hard_state.term), "opened another term");
@@ -36,6 +37,8 @@ impl Node {
             }
             Role::Candidate(_) => assert_eq!(self.hard_state.voted_for, Some(self.config.id)),
             Role::Follower(FollowerState { leader: Some(leader), .. }) => {
+                // This log matches the leader's up to `verified`. The follower has reported it as
+                // durable up to `acknowledged`.
                 assert!(leader.verified <= last.index, "verified beyond the log");
                 assert!(leader.acknowledged <= leader.verified, "acknowledged beyond verified");
                 assert_ne!(leader.id, self.config.id, "follows itself");

@@ -1,6 +1,11 @@
 //! The outbox holds messages back until the disk has what they promise (Figure 2: "updated on
 //! stable storage before responding").
 //!
+//! The node does no I/O itself. A poll *hands out* a write to the caller, with a *ticket* that
+//! identifies it. When the write is durable, the caller returns the ticket in a *receipt*. Several
+//! writes may be in flight, and their receipts may come in any order, but a write counts only when
+//! all earlier ones are durable too. The *vote record* (`HardState`) is the term and the vote.
+//!
 //! No message leaves before the node's current term and vote are durable. An acknowledgement of
 //! entries covers only those that the log knows to be durable (see `send_append_ack`), and a
 //! candidate's own vote counts when its receipt comes in. So the caller may send every message at
@@ -27,10 +32,11 @@ const WAITING_MESSAGES_MAX: usize = 4096;
 /// Messages that wait to be sent, and writes in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
-    /// The boot id of the node, for its tickets.
+    /// Differs at each start of the node, so that a receipt from an earlier start matches no write.
     boot_id: u64,
     messages: Vec<Envelope>,
     writes: VecDeque<WriteInFlight>,
+    /// The number of the last write that was handed out.
     last_number: u64,
     /// The vote record last put into a write.
     written: HardState,
@@ -42,6 +48,7 @@ pub(super) struct Outbox {
 #[derive(Clone, Debug)]
 struct WriteInFlight {
     number: u64,
+    /// The term and the end of the log when the write was handed out.
     mark: LogMark,
     hard_state: HardState,
     /// The index up to which this write makes the log as it is now durable. Every truncation lowers
@@ -131,7 +138,8 @@ impl Outbox {
         }
     }
 
-    /// Notes a receipt. Returns how far the log is durable now, if the oldest writes are complete.
+    /// Notes a receipt. Returns how far the log is durable now, or `None` if the oldest write still
+    /// lacks its receipt. Fails if no write in flight waits for this receipt.
     fn on_write_receipt(&mut self, ticket: &WriteId) -> Result<Option<LogIndex>, Ignored> {
         let known = self.writes.iter_mut().find(|write| {
             Some(self.boot_id) == ticket.boot_id
@@ -166,10 +174,13 @@ impl Node {
         let snapshot = self.snapshots.unwritten.take().map(Box::new);
         let (truncate_from, entries) = self.log.take_unwritten();
         let mark = LogMark { term: self.hard_state.term, index: self.log.last().index };
-        // The leader that sent the entries may be gone by now, and the wait for another is no latency.
+
+        // Time these entries until their commit, but only under a known leader. The leader that
+        // sent them may be gone by now, and the wait for another one is no commit latency.
         if !entries.is_empty() && mark.index > self.commit_index && self.leader().is_some() {
             self.commit_time.start(mark.index.0, self.now);
         }
+
         let outbox = &mut self.outbox;
         outbox.last_number += 1;
         outbox.written = self.hard_state;
@@ -193,6 +204,7 @@ impl Node {
         match self.outbox.on_write_receipt(&receipt.ticket) {
             Ok(Some(index)) => {
                 self.log.set_durable_index(index);
+                // The election backoff needs to know how long this disk takes to store a vote.
                 if self.outbox.durable != durable_before
                     && self.leader().is_none()
                     && let Some(since) = oldest_write

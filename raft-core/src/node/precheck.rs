@@ -16,13 +16,15 @@ impl Node {
     /// message to its handler.
     pub(super) fn on_message(&mut self, origin: Origin, envelope: Envelope) {
         let objection = self.precheck_message(origin, &envelope);
-        // An entry stays committed whatever becomes of the message, if that is for this node and sound.
+        // `origin` reports an entry that the sender knows to be committed. That stays true even if
+        // the message is dropped, so take the report, unless the message is misdirected or damaged.
         if !matches!(objection, Some(Ignored::Misdirected | Ignored::AbsurdTerm)) {
             self.track_peer_commit(envelope.from, origin);
         }
         if let Some(why) = objection {
             return self.report_ignored_input(Some(envelope.from), why);
         }
+
         let Envelope { group: _, from, to: _, term, disk_epoch, message } = envelope;
         self.track_peer_disk_epoch(from, origin, disk_epoch);
         if let Some(index) = origin.applied {
@@ -31,6 +33,7 @@ impl Node {
         if let Some(bytes) = origin.snapshot_window_bytes {
             self.track_peer_window(from, bytes);
         }
+
         if term < self.hard_state.term {
             return self.on_stale_term(from, message);
         }
@@ -38,9 +41,11 @@ impl Node {
             self.become_follower(term);
         }
         if matches!(message, Message::AppendEntries { .. } | Message::InstallSnapshot { .. }) {
-            // The log belongs to this leader's cluster before it has the entry that names it.
+            // A node that takes entries from a leader belongs to that leader's cluster, even before
+            // its log has the entry that records the cluster's id.
             self.cluster = self.cluster.or(origin.cluster);
         }
+
         match message {
             Message::RequestVote { ballot, last } => {
                 self.on_request_vote(from, origin, ballot, last);
@@ -81,12 +86,14 @@ impl Node {
         if let Some(why) = self.check_sender_identity(origin, envelope) {
             return Some(why);
         }
+        // A peer raises its disk epoch when it has lost entries. A message of an earlier epoch may
+        // acknowledge entries that are gone.
         if *disk_epoch < self.disk_epoch_of(*from, origin) {
             return Some(Ignored::StaleDiskEpoch);
         }
         match message {
             // A node that hears from a leader does not help to depose it (thesis §4.2.3, §9.6),
-            // unless that leader has agreed.
+            // unless that leader has agreed, as in a leadership transfer.
             Message::RequestVote { ballot, .. }
                 if *term >= self.hard_state.term
                     && ballot.kind != BallotKind::Transfer
@@ -117,8 +124,9 @@ impl Node {
             Message::ReadIndex { ticket, .. } => {
                 self.send(from, Message::ReadIndexReply { ticket, index: None });
             }
-            // This must not look like an answer to a request of the current term: the same sender
-            // may lead that one, too, and its rounds have the same numbers in every term.
+            // The reply carries the current term, which the same sender may lead by now. It must
+            // not look like an answer to a request of that term. Each term numbers its rounds of
+            // heartbeats from 1, so the reply names round 0 instead of the request's round.
             Message::AppendEntries { .. } | Message::InstallSnapshot { .. } => {
                 let (round, prev, hint) = (Round(0), LogIndex(0), LogPosition::ZERO);
                 let outcome = AppendOutcome::Refused { prev, hint };
@@ -131,6 +139,7 @@ impl Node {
             Message::SnapshotChunk { snapshot, offset, bytes } => {
                 return self.on_snapshot_chunk(from, snapshot, offset, bytes);
             }
+            // The vote no longer counts, but its delay shows how long an election needs.
             Message::RequestVoteReply { ballot, .. } => self.measure_vote_reply(from, ballot),
             Message::AppendEntriesReply { .. }
             | Message::ReadIndexReply { .. }
@@ -146,6 +155,7 @@ fn is_well_formed(prev: LogPosition, entries: &[Entry], term: Term) -> bool {
     if prev.term > term || end > INDEX_MAX.0 {
         return false;
     }
+
     let mut last = prev;
     let mut last_timestamp = Timestamp::default();
     for entry in entries {

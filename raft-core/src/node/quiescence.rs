@@ -3,7 +3,8 @@
 //!
 //! The caller skips the timer while the node [is idle](Node::is_idle), and then
 //! [resumes](Node::resume) it. That only delays elections and step-downs, so a wrong detector costs
-//! no safety. In particular a lease counts from the last round of heartbeats, as ever.
+//! no safety. In particular, resuming does not extend a lease, which counts from the last round of
+//! heartbeats.
 
 use core::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::config::{Config, Promotion};
 use crate::progress::Progress;
 use crate::types::{Instant, NodeId};
 
-/// The timeouts as configured, on which the other members rely.
+/// The timeouts as configured. `stretch_timeouts` changes those in the node's `Config`, but the
+/// other members do not know that, and rely on these.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Timeouts {
     pub(super) election: Duration,
@@ -40,6 +42,8 @@ impl Node {
     #[doc(alias = "hibernate")]
     #[must_use]
     pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {
+        // A read that waits for an index has a deadline, and the download of a snapshot repeats its
+        // requests. Both need the timer.
         let is_settled = self.commit_index == self.log.last().index
             && self.membership().contains(self.config.id)
             && self.min_index_reads.is_empty()
@@ -60,17 +64,20 @@ impl Node {
         since: Instant,
         is_down: impl Fn(NodeId) -> bool,
     ) -> bool {
-        // A round of catching up ends only with an answer, so it needs another heartbeat.
+        // The leader checks whether a learner has caught up only at a heartbeat or an answer. So a
+        // learner that waits for its promotion needs further heartbeats.
         let awaits_promotion = |id| {
             self.config.promotion == Promotion::WhenCaughtUp && !self.membership().is_voter(id)
         };
         let needs_nothing = |peer: &Progress| {
             let is_peer_down = is_down(peer.id);
+            // The leader has yet to tell this peer of its removal.
             if peer.departing.is_some() {
                 return false;
             }
             if is_peer_down {
-                // Not before the status shows it.
+                // Wait until the peer has been silent for so long that `Node::status` no longer
+                // shows it as active. The clock of an idle node stands still.
                 return !peer.is_active(self.now, self.contact_timeout(leader));
             }
             peer.match_index == self.commit_index
@@ -80,6 +87,7 @@ impl Node {
                 && !awaits_promotion(peer.id)
                 && self.lagging_peer_applied_index(peer).is_none()
         };
+
         self.applied == self.commit_index
             && self.outbox.oldest_write().is_none()
             && leader.reads.is_empty()
@@ -109,10 +117,12 @@ impl Node {
         }
     }
 
-    /// Makes the election timeout and the heartbeat interval longer than configured by `slack`; the
-    /// interval only up to half of the configured election timeout, which other members may have.
-    /// This is for a process with so many busy nodes that their messages queue up. A lease keeps its
-    /// length.
+    /// Makes the election timeout and the heartbeat interval longer than configured by `slack`.
+    /// This is for a process with so many busy nodes that their messages queue up.
+    ///
+    /// The interval grows only up to half of the configured election timeout, because other members
+    /// may not have stretched their timeouts, and must still hear from this node in time. A lease
+    /// keeps its length.
     pub fn stretch_timeouts(&mut self, slack: Duration) {
         let Timeouts { election, heartbeat, .. } = self.configured;
         self.config.election_timeout = election.saturating_add(slack);

@@ -33,7 +33,9 @@ pub(super) struct FollowerState {
     /// The leader of this term, once this node has heard from it.
     pub(super) leader: Option<KnownLeader>,
     pub(super) reads: FollowerReads,
-    /// If it has led this term and lost its quorum: itself, and the voters that have answered since.
+    /// Empty, unless this node has led the term and stepped down for lack of answers. Then it holds
+    /// this node, and the voters whose answers have arrived since. With a majority of them, the
+    /// node campaigns without a pre-vote.
     pub(super) late_followers: BTreeSet<NodeId>,
 }
 
@@ -46,7 +48,7 @@ pub(super) struct KnownLeader {
     pub(super) verified: LogIndex,
     /// The index up to which this node has reported its log as durable.
     pub(super) acknowledged: LogIndex,
-    /// The latest round that the leader has announced.
+    /// The latest round of leadership confirmation (thesis §6.4) that the leader has announced.
     pub(super) round: Round,
     /// Whether an answer is due that need not wait for the disk.
     pub(super) reply_due: bool,
@@ -54,6 +56,7 @@ pub(super) struct KnownLeader {
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Candidacy {
+    /// Names this campaign in requests and answers, and says whether it is a pre-vote.
     pub(super) ballot: Ballot,
     /// The nodes that would vote, or have voted, for this node.
     pub(super) granted: Vec<NodeId>,
@@ -63,22 +66,24 @@ pub(super) struct Candidacy {
 pub(super) struct Leader {
     /// The other members, in order.
     pub(super) peers: Vec<Progress>,
-    /// The entry that opened the term: reads wait until it is committed (thesis §6.4).
+    /// The index of the entry that this leader appended when it was elected. Reads wait until it is
+    /// committed (thesis §6.4).
     pub(super) opening: LogIndex,
     /// The last round of leadership confirmation that was started.
     pub(super) round: Round,
     /// Times heartbeats until a majority has answered.
     pub(super) round_trip: Stopwatch,
-    /// The shortest silence of a majority that ends this role.
+    /// The leader waits at least so long for answers from a majority before it steps down.
     pub(super) quorum_timeout_min: Duration,
-    /// Until then the caller vouches for a majority.
+    /// Until then the leader does not step down for lack of answers, because the caller's failure
+    /// detector sees a majority.
     pub(super) excused_until: Instant,
     pub(super) heartbeat_due: Instant,
     pub(super) reads: VecDeque<PendingRead>,
     pub(super) lease: Lease,
     /// The leadership transfer in progress.
     pub(super) transfer: Option<LeadershipTransfer>,
-    /// Whether this leader has tried to hand over because it has not loaded its state.
+    /// Whether this leader has tried to hand over because its state machine lags behind the log.
     pub(super) tried_transfer_on_apply_lag: bool,
 }
 
@@ -193,10 +198,13 @@ impl Node {
         let last = self.log.last().index;
         let others = self.membership().nodes().filter(|&id| id != self.config.id);
         let peers = others.map(|id| Progress::new(id, last, self.now)).collect();
-        // The first answers may take as long as the votes did.
+
+        // The first answers to heartbeats may take as long as the votes did. So the latency that
+        // the election has measured is the first estimate of the round trip.
         let mut round_trip = Stopwatch::default();
         round_trip.estimate = Estimate::new(self.election_latency(), self.config.election_timeout);
         self.backoff = ElectionBackoff::default();
+
         self.change_role(Role::Leader(Leader {
             peers,
             opening: last.next(),
@@ -221,11 +229,14 @@ impl Node {
     /// Changes the role, and fails the reads that wait in the old one. Every change of role goes
     /// through here.
     fn change_role(&mut self, role: Role) {
+        // Late answers to earlier pre-votes count only while the node stays a pre-candidate.
         if !matches!(role, Role::PreCandidate(_)) {
             self.backoff.close_pre_votes();
         }
-        // The time without a leader is no latency.
+        // A commit that is being timed may have to wait for a new leader. That wait says nothing
+        // about how long commits take.
         self.commit_time.cancel();
+
         let before = core::mem::replace(&mut self.role, role);
         match before {
             Role::Leader(leader) => self.fail_leader_reads(leader.reads),
@@ -247,14 +258,15 @@ impl Node {
         Candidacy { ballot: Ballot { kind, campaign }, granted: Vec::new() }
     }
 
-    /// Whether a write has waited for an election timeout: as a leader this node could promise
-    /// nothing.
+    /// Whether a write has been waiting for the disk for an election timeout. Such a node should
+    /// not lead, because it could make nothing durable.
     fn is_disk_stalled(&self) -> bool {
         let oldest = self.outbox.oldest_write();
         oldest.is_some_and(|since| self.now.since(since) >= self.config.election_timeout)
     }
 
-    /// Restarts the election timer, with jitter so that split votes are rare (§5.2).
+    /// Restarts the election timer, with jitter so that split votes are rare (§5.2). The new timer
+    /// has no backoff, and a node whose state machine lags lets it pass once before it campaigns.
     pub(super) fn reset_election_timer(&mut self) {
         let timeout = self.random.jittered_timeout(self.config.election_timeout);
         self.election_deadline = self.now.after(timeout);
@@ -268,11 +280,14 @@ impl Node {
         if self.may_campaign() { due } else { Instant::FAR_FUTURE }
     }
 
-    /// Whether this node may campaign. It must be a voter, below the highest term, with a disk that
-    /// does not hang. It may not while it knows that it has lost entries which it may have
-    /// acknowledged, nor while its log means another node by its number. A configuration without
-    /// this node counts only once it is committed: until then its log may be the only one that can
-    /// win, and the others need it to (thesis §4.2.2).
+    /// Whether this node may campaign. All of these must hold:
+    ///
+    /// - There is a next term.
+    /// - Its disk does not hang.
+    /// - Its log has again all entries that it may have acknowledged and lost.
+    /// - The member with its id in the configuration is this node, not another that had the id.
+    /// - It is a voter. A configuration without this node counts only once it is committed. Until
+    ///   then its log may be the only one that can win, and the others need it to (thesis §4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         self.hard_state.term < TERM_MAX
             && !self.is_disk_stalled()

@@ -1,15 +1,21 @@
 //! Rollback: disks that have returned to an older state. Raft assumes that this never happens, so a
-//! majority of old copies can elect a leader that lacks committed entries. Two rules limit the harm.
+//! majority of old copies can elect a leader that lacks committed entries. Two rules limit the
+//! harm.
 //!
 //! 1. **A node that has heard of a committed entry elects no log that ends before it.** Every log
 //!    that may rightly win has all committed entries (§5.4.3), so this blocks no safe election.
 //! 2. **A node notes when its leader's log differs from its own committed entries**, so that its
 //!    caller can stop it: it may have the only copy of them.
 //!
-//! The second rule raises no false alarm. This node has learned its commit index from a leader of its
-//! own term or an earlier one, and a snapshot or a [`DurableCommit`](crate::DurableCommit) keeps that
-//! index only once that term is durable. So a leader that this node follows has all those entries, by
-//! leader completeness.
+//! For the first rule, each message comes with a *report*: an entry that its sender knows to be
+//! committed. For the second, a follower compares the leader's entries with its own. Two logs have
+//! *diverged* if one of them contradicts a committed entry of the other. Entries are *twins* if
+//! they differ although they have the same index and term, which plain Raft rules out.
+//!
+//! The second rule raises no false alarm. This node has learned its commit index from a leader of
+//! its own term or an earlier one. That stays true after a restart, because a snapshot or a
+//! [`DurableCommit`](crate::DurableCommit) keeps the index only once that term is durable. So by
+//! leader completeness, a leader that this node follows has all those entries.
 
 use alloc::collections::VecDeque;
 
@@ -33,8 +39,9 @@ pub(super) struct PeerCommit {
 /// How many terms of compacted entries a node remembers.
 const COMPACTED_TERMS_MAX: usize = 64;
 
-/// The terms of the entries that this node has compacted since its start, or since it has installed a
-/// snapshot: the first such entry of each term, in order.
+/// The terms of the entries that this node has compacted since its start, or since it has installed
+/// a snapshot. With them, the node notices a contradiction of an entry that has left its log. The
+/// list has the first compacted entry of each term, in order.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct CompactedTerms(VecDeque<LogPosition>);
 
@@ -51,6 +58,7 @@ impl CompactedTerms {
             if self.0.len() > COMPACTED_TERMS_MAX {
                 self.0.pop_front();
             }
+            // Skip to the first entry of the next term.
             index = log.find_conflict_by_term(to, term).index.next();
         }
     }
@@ -62,7 +70,8 @@ impl CompactedTerms {
 }
 
 impl Node {
-    /// Takes [`Origin::committed`]. The greatest position counts, so a late one changes nothing.
+    /// Takes a peer's report, [`Origin::committed`]. A leader checks it against its own log. Any
+    /// other node keeps the greatest position for elections, so a late report changes nothing.
     pub(super) fn track_peer_commit(&mut self, peer: NodeId, origin: Origin) {
         let Some((position, timestamp)) = origin.committed else { return };
         if !self.shares_lineage_with(peer, origin) {
@@ -76,8 +85,9 @@ impl Node {
         }
     }
 
-    /// Forgets another peer's report once this node's leader has committed in its term. If that history
-    /// lacks the entry, it is too late, and the report would only block the next election.
+    /// Forgets a report once this node's leader has committed an entry of its own term, unless that
+    /// leader made the report. If the leader's log has the reported entry, the report is no longer
+    /// needed. If it does not, it is too late, and the report would only block the next election.
     pub(super) fn forget_overruled_report(&mut self, leader: NodeId) {
         if self.peer_commit.is_some_and(|report| report.peer != leader)
             && self.log.term_at(self.commit_index) == Some(self.hard_state.term)
@@ -86,9 +96,13 @@ impl Node {
         }
     }
 
-    /// Has a leader show a peer of another history an entry that proves it, once in each round.
-    /// Replication may show none: the leader's log may end before the peer's begins, the two may seem to
-    /// match, or the peer may need a snapshot, which would erase its entries.
+    /// On a leader: if the peer's committed entry `theirs` shows that the two logs have diverged,
+    /// sends the peer a proof, so that the second rule takes effect there. It sends at most one in
+    /// each round of heartbeats.
+    ///
+    /// Ordinary replication may never send such a proof. The leader's log may end before the peer's
+    /// begins, the two may seem to match, or the peer may need a snapshot, which would erase its
+    /// entries.
     fn confront_if_diverged(&mut self, peer: NodeId, theirs: LogPosition, timestamp: Timestamp) {
         let Some((prev, entries)) = self.proof_of_divergence(theirs, timestamp) else { return };
         let Role::Leader(leader) = &mut self.role else { return };
@@ -102,17 +116,22 @@ impl Node {
         }
     }
 
-    /// A part of this log that no log with this committed entry can have, as `prev` and its entries.
+    /// A part of this log that no log with the committed entry `theirs` can have, as the `prev` and
+    /// the entries of an AppendEntries. `None` if this node can show no such part.
     fn proof_of_divergence(
         &self,
         theirs: LogPosition,
         timestamp: Timestamp,
     ) -> Option<(LogPosition, Entries)> {
         let own_at = |index| Some(LogPosition::new(self.committed_term_at(index)?, index));
+
+        // If the terms contradict each other, a position without entries is proof enough.
         if self.contradicts_commit(theirs) {
             let own = own_at(theirs.index.min(self.commit_index));
             return Some((own.unwrap_or(self.log.base()), Entries::default()));
         }
+
+        // A twin has the same position, so only the entry itself shows the difference.
         let own = self.log.get(theirs.index)?;
         let is_twin = own.term == theirs.term && own.timestamp != timestamp;
         if !is_twin {
@@ -122,8 +141,8 @@ impl Node {
     }
 
     /// The first leader whose log has contradicted this node's committed entries, which only disks
-    /// that lose synced data can cause. The node keeps its entries, but its state is no longer that of
-    /// the cluster. **Serve no more reads, and do not restart it**: it may have the only copy.
+    /// that lose synced data can cause. The node keeps its entries, but its state is no longer that
+    /// of the cluster. **Serve no more reads, and do not restart it**: it may have the only copy.
     #[doc(alias("rollback", "divergence"))]
     #[must_use]
     pub const fn contradicted_by(&self) -> Option<NodeId> {
@@ -135,8 +154,12 @@ impl Node {
         self.report_ignored_input(Some(leader), Ignored::ContradictsCommit);
     }
 
-    /// The terms and indexes of one lineage mean nothing in another. After a restart, either node may
-    /// have the cluster's id in its log, and not know yet that it is committed.
+    /// Whether the peer's log is of the same cluster as this one. The terms and indexes of one
+    /// cluster mean nothing in another.
+    ///
+    /// After a restart, either node may have the cluster's id in its log, and not know yet that it
+    /// is committed. So this node falls back on the id in its configuration. And a peer that tells
+    /// no id passes if the configuration names its data directory.
     fn shares_lineage_with(&self, peer: NodeId, origin: Origin) -> bool {
         let members = self.membership();
         let is_named = origin.directory.is_some() && origin.directory == members.directory(peer);
@@ -144,27 +167,32 @@ impl Node {
             || (origin.cluster.is_none() && is_named)
     }
 
-    /// Checks a log that the other rules would elect, and returns the reported entry that it lacks.
+    /// Applies the first rule to a log that ends at `last`, and that could otherwise be elected. If
+    /// it ends before the reported entry, emits an event and returns that entry.
     pub(super) fn block_election_of(&mut self, last: LogPosition) -> Option<LogPosition> {
         let PeerCommit { peer, position } = self.peer_commit?;
         if last >= position {
             return None;
         }
+        // An only voter is exempt. No other node could lead, and its operator may have accepted
+        // the loss.
         if self.membership().is_quorum(|id| id == self.config.id) {
-            return None; // The only voter.
+            return None;
         }
         self.events.push(Event::ElectionBlocked { peer, committed: position });
         Some(position)
     }
 
-    /// Whether a log with an entry at this position lacks one that is committed here. Terms never fall
-    /// along a log, which also tells that of entries that this node has compacted, or has yet to get.
+    /// Whether a log with an entry at this position lacks one that is committed here. Terms never
+    /// fall along a log, so this can tell even where this node does not have the entry.
     pub(super) fn contradicts_commit(&self, position: LogPosition) -> bool {
         if position.index > self.commit_index {
+            // An entry after the commit index cannot have a lower term than the last committed one.
             return self.can_never_commit(position);
         }
         match self.committed_term_at(position.index) {
             Some(term) => term != position.term,
+            // The entry is compacted and its term forgotten, but that was at most the base's term.
             None => position.term > self.log.base().term,
         }
     }
@@ -173,9 +201,11 @@ impl Node {
         self.log.term_at(index).or_else(|| self.compacted_terms.term_at(index))
     }
 
-    /// Whether the entries of a leader, which follow on `prev`, are of another history than this log.
+    /// Whether a leader's entries, which follow on `prev`, show that its log has diverged from this
+    /// one.
     pub(super) fn is_contradicted_by(&self, prev: LogPosition, entries: &[Entry]) -> bool {
-        // The entries after this log's end follow from the last one that is compared.
+        // Entries after this log's end need no check. They have no twins here, and their terms are
+        // at least that of the last position that is checked.
         let last = self.log.last().index;
         let differs =
             |entry: &Entry| self.contradicts_commit(entry.position()) || self.has_twin_of(entry);
@@ -189,7 +219,8 @@ impl Node {
         let Some(own) = self.log.get(entry.index).filter(|own| own.term == entry.term) else {
             return false;
         };
-        // An earlier release may have stored less of a configuration.
+        // An earlier release may have stored less of a configuration, so two copies of one such
+        // entry can differ. Unless one entry is a command, only the timestamps are compared.
         let has_command = |it: &Entry| matches!(it.payload, Payload::Command(_));
         let is_comparable = has_command(own) || has_command(entry);
         own.timestamp != entry.timestamp || (is_comparable && own != entry)

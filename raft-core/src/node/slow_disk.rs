@@ -1,6 +1,16 @@
-//! A slow disk is judged by comparison. That a sync takes long is no reason to depose a leader: the
-//! next may be as slow. The reason is that a majority has stored entries without it, and stays ahead
-//! for much longer than a commit, or a single slow sync, takes.
+//! A leader steps down if its disk is much slower than those of the others.
+//!
+//! The disk is judged by comparison. That a sync takes long is no reason to depose a leader,
+//! because the next leader may be as slow. The reason is that a majority has stored entries without
+//! it, and stays ahead for much longer than a commit, or a single slow sync, takes.
+//!
+//! The yardstick is the *commit latency*: how long entries take from this node's log to their
+//! commit. The first half of this file measures it, and the second half judges the disk:
+//!
+//! 1. When the commit index passes this node's durable index, it becomes the disk's *goal*.
+//! 2. If the disk does not reach the goal within `disk_timeout`, it has *missed* the goal, and
+//!    counts as *overtaken*.
+//! 3. A leader gets a *grace* of `STALL_GRACE` on top of that, and then steps down.
 
 use core::time::Duration;
 
@@ -10,32 +20,36 @@ use crate::event::Event;
 use crate::latency::{Decay, Estimate};
 use crate::types::{Instant, LogIndex};
 
-/// A node that keeps up needs at most so many commit latencies for what the others have: it may be in
-/// the middle of another sync, and syncs vary.
+/// A node that keeps up needs at most so many commit latencies to store what the others have. One
+/// would be too few: the node may be in the middle of another sync, and syncs vary.
 const CATCH_UP_COMMITS: u32 = 3;
 
 /// A healthy disk may stall for so long now and then, and so may that of a successor. The commit
-/// latency does not show this tail, because the quicker majority commits meanwhile.
+/// latency does not show such stalls, because the quicker majority commits meanwhile.
 const STALL_GRACE: Duration = Duration::from_secs(2);
 
-/// The commit latency is forgotten so many election timeouts after a commit last came near it. A group
-/// with few writes would otherwise keep it long after the slowness has ended.
+/// The commit latency is forgotten so many election timeouts after a commit last came near it. A
+/// group with few writes would otherwise keep it long after the slowness has ended.
 const MEMORY_TIMEOUTS: u32 = 100;
 
-/// A commit that is so many times quicker than the commit latency shows that the slowness has ended.
+/// A commit that is so many times quicker than the commit latency shows that the slowness has
+/// ended.
 const FAR_QUICKER: u32 = 16;
 
 /// Entries are committed, and not yet on this node's disk.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Overtaken {
-    /// The commit index at that time.
+    /// The index that the disk must reach: the commit index at the time `since`.
     goal: LogIndex,
     since: Instant,
-    /// Goals that are missed in a row share one grace, so that it ends for a steadily slow disk too.
+    /// Goals that are missed in a row share one grace. If each had its own, a disk that is steadily
+    /// too slow, but reaches each goal within the grace, would never depose its leader.
     grace_ends: Instant,
 }
 
 impl Overtaken {
+    /// For model checkers. A leader's deadline counts from the later of the two times, so one time
+    /// stands for both.
     pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
         self.since = self.since.max(self.grace_ends);
         self.grace_ends = Instant::default();
@@ -44,9 +58,11 @@ impl Overtaken {
 }
 
 impl Node {
-    /// How long entries have lately taken from this node's log to their commit, at the most. It is
-    /// at most 16 election timeouts, and zero if nothing has confirmed it for 100. A commit that
-    /// takes less than a sixteenth of it resets it.
+    /// How long entries have lately taken from this node's log to their commit, at the most.
+    ///
+    /// The result is at most 16 election timeouts. It is zero if no commit has taken at least half
+    /// as long for 100 election timeouts. A commit that takes less than a sixteenth of it resets
+    /// it.
     #[must_use]
     pub fn commit_latency(&self) -> Duration {
         self.commit_estimate().get()
@@ -60,20 +76,24 @@ impl Node {
         }
     }
 
+    /// The commit latency from before a quick commit reset it, halved for each commit since.
     fn former_commit_latency(&self) -> Duration {
         if self.now < self.commit_time_expiry { self.former_commit_time } else { Duration::ZERO }
     }
 
-    /// Call this when the commit index has risen.
+    /// Updates the commit latency, if the entry that is being timed is committed. Call this when
+    /// the commit index has risen.
     pub(super) fn measure_commit(&mut self) {
         let Some(took) = self.commit_time.stop_at(self.commit_index.0, self.now) else { return };
         let mut estimate = self.commit_estimate();
         let timeout = self.config.election_timeout;
+
         self.former_commit_time = self.former_commit_latency() / 2;
         if took.saturating_mul(FAR_QUICKER) < estimate.get() {
             self.former_commit_time = self.former_commit_time.max(estimate.get());
             estimate = Estimate::default();
         }
+
         if took >= estimate.get() / 2 {
             self.commit_time_expiry = self.now.after(timeout.saturating_mul(MEMORY_TIMEOUTS));
         }
@@ -82,18 +102,21 @@ impl Node {
     }
 
     /// Whether this node's disk is clearly slower than those of a majority: it has lacked committed
-    /// entries for an election timeout, and for three [commit latencies](Self::commit_latency). A leader
-    /// steps down if its disk still does not keep up two seconds later.
+    /// entries for an election timeout, and for three [commit latencies](Self::commit_latency). A
+    /// leader steps down if its disk still does not keep up two seconds later.
     ///
-    /// After a reset of the commit latency, its former value still counts here, for a wait of at most two
-    /// seconds. Each further commit halves that value.
+    /// After a reset of the commit latency, its former value still counts here, for a wait of at
+    /// most two seconds. Each further commit halves that value.
     #[must_use]
     pub fn is_disk_overtaken(&self, now: Instant) -> bool {
         self.overtaken.is_some_and(|it| now >= it.since.after(self.disk_timeout()))
     }
 
-    /// Where syncs vary widely, one commit can be quick by chance, and that must depose no leader. It
-    /// adds at most the time of one more stall, because the slowness may have ended, and the disk may hang.
+    /// The time that the disk has to reach its goal.
+    ///
+    /// Where syncs vary widely, one commit can be quick by chance, and reset the commit latency.
+    /// That must depose no leader, so the former latency still counts. But it counts for at most
+    /// `STALL_GRACE`, because the slowness may really have ended, and this disk may hang.
     fn disk_timeout(&self) -> Duration {
         let former = self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS);
         self.catch_up_timeout().max(former.min(STALL_GRACE))
@@ -104,7 +127,8 @@ impl Node {
         self.config.election_timeout.max(self.commit_latency().saturating_mul(CATCH_UP_COMMITS))
     }
 
-    /// Call this when the commit index or the durable index has risen.
+    /// Once the disk has reached its goal, sets the next one, or none if it has all committed
+    /// entries. Call this when the commit index or the durable index has risen.
     pub(super) fn compare_disk_with_commit(&mut self) {
         let durable = self.log.durable_index();
         if self.overtaken.is_some_and(|it| durable < it.goal) {
@@ -114,6 +138,7 @@ impl Node {
             self.overtaken = None;
             return;
         }
+
         let grace_ends = match self.overtaken {
             Some(missed) if self.is_disk_overtaken(self.now) => missed.grace_ends,
             _ => self.now.after(STALL_GRACE),
@@ -121,6 +146,7 @@ impl Node {
         self.overtaken = Some(Overtaken { goal: self.commit_index, since: self.now, grace_ends });
     }
 
+    /// When a leader steps down, unless its disk reaches the goal first.
     pub(super) fn disk_stall_deadline(&self) -> Instant {
         let Some(Overtaken { since, grace_ends, .. }) = self.overtaken else {
             return Instant::FAR_FUTURE;

@@ -1,10 +1,12 @@
 //! Time abstraction: removes time from a node's state, for model checkers, which try every order of
 //! events instead of measuring time.
 //!
-//! With time, a node would have infinitely many states, but the order of two moments matters only
-//! in a few places. [`Node::normalize_time`] moves every moment that a node remembers: either it has
-//! passed, or its [`Alarm`] will ring, each alarm at its own moment. So the caller decides which
-//! alarm rings next, without moving any other, and can try every order in which alarms can ring.
+//! With time, a node would have infinitely many states, but the order of two points in time matters
+//! only in a few places. An [`Alarm`] stands for one kind of timer, and fires at a fixed time of
+//! its own, shortly after [`Alarm::ORIGIN`]. [`Node::normalize_time`] sets the clock back to that
+//! origin, and moves every deadline that the node remembers: to the origin if it has passed, and
+//! else to the time of its alarm. So the caller decides which alarm fires next, without moving any
+//! other, and can try every order in which alarms can fire.
 
 use core::time::Duration;
 
@@ -28,6 +30,7 @@ impl Node {
         let passed = passed.map_or(Alarm::ORIGIN, Alarm::fires_at);
         let normalizer = TimeNormalizer { passed };
         let timeout = self.config.election_timeout;
+
         self.now = Alarm::ORIGIN;
         self.random = Random::new(0);
         normalizer.normalize_deadline(&mut self.sticky_until, Alarm::Stickiness);
@@ -38,16 +41,20 @@ impl Node {
         }
         self.snapshots.normalize_time(normalizer, timeout);
         self.outbox.normalize_time(normalizer, timeout);
-        // A latency only moves a deadline, and the caller tries each deadline at every step.
+
+        // The measured latencies can be forgotten. A latency only moves a deadline, and the caller
+        // tries each deadline at every step anyway.
         self.backoff.normalize_time();
         self.commit_time = Stopwatch::default();
         self.former_commit_time = Duration::ZERO;
         self.commit_time_expiry = Alarm::ORIGIN;
         match (&self.role, &mut self.overtaken) {
             (Role::Leader(_), Some(overtaken)) => overtaken.normalize_time(normalizer, timeout),
-            // Only a leader acts on it, and a new leader has all its entries on disk.
+            // `overtaken` notes that the disk lacks committed entries. Only a leader acts on that,
+            // and a new leader has all its entries on disk, so the other roles can forget it.
             _ => self.overtaken = None,
         }
+
         match &mut self.role {
             Role::Follower(follower) => follower.reads.normalize_time(normalizer),
             Role::PreCandidate(_) | Role::Candidate(_) => {}
@@ -55,7 +62,8 @@ impl Node {
                 normalizer.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
                 leader.lease.clear();
                 leader.round_trip = Stopwatch::default();
-                // One alarm makes the peers silent and ends the quorum.
+                // Without these two extensions, the leader steps down as soon as a majority counts
+                // as silent. So `Alarm::Quorum` alone stands for both timeouts.
                 leader.quorum_timeout_min = Duration::ZERO;
                 leader.excused_until = Alarm::ORIGIN;
                 if let Some(transfer) = &mut leader.transfer {

@@ -2,8 +2,15 @@
 //! leader refuses proposals → `send_timeout_now` → `on_timeout_now` at the target, which
 //! campaigns with the leader's consent.
 //!
-//! If the target does not take over in time, the leader goes on leading. But it
-//! cannot take back its consent to an election, so it has no lease for the rest of the term.
+//! If the target does not take over in time, the leader goes on leading. But it cannot take back
+//! its consent: the TimeoutNow may still arrive, and the voters would then elect the target without
+//! waiting for a timeout. So the leader has no lease for the rest of the term.
+//!
+//! A leader that cannot stay, because it has lost its vote or its disk hangs, does not wait for a
+//! target to catch up. It sends TimeoutNow and steps down at once (`step_down_and_transfer`).
+//!
+//! A node is *loading* while its state machine lags far behind the log. As the leader it would keep
+//! every client waiting, so it is never the target of a transfer.
 
 use super::Node;
 use super::role::{Leader, LeadershipTransfer, Role};
@@ -15,6 +22,7 @@ use crate::refusal::TransferRefusal;
 use crate::types::{Instant, NodeId};
 
 impl Node {
+    /// Begins a transfer to `to`, or to the best successor if that is `None`. Returns the target.
     pub(super) fn start_transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferRefusal> {
         let Role::Leader(leader) = &self.role else {
             return Err(TransferRefusal::NotLeader { hint: self.leader() });
@@ -22,6 +30,7 @@ impl Node {
         if let Some(transfer) = &leader.transfer {
             return Err(TransferRefusal::InFlight { to: transfer.to });
         }
+
         let target = match to {
             Some(id) if id == self.config.id => return Err(TransferRefusal::AlreadyLeads),
             Some(id) if !self.membership().is_voter(id) => return Err(TransferRefusal::NotAVoter),
@@ -33,6 +42,7 @@ impl Node {
         if let Some(applied) = self.lagging_peer_applied_index(peer) {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
         }
+
         let deadline = self.now.after(self.catch_up_timeout());
         if let Role::Leader(leader) = &mut self.role {
             leader.transfer = Some(LeadershipTransfer { to, deadline, due: true });
@@ -41,9 +51,15 @@ impl Node {
         Ok(to)
     }
 
-    /// Tells a leader how much the caller wants this peer as its successor. If the leader chooses
-    /// one itself, it takes the highest among equal logs, and one with 0 only if it cannot stay.
-    /// A leader that is loading its state takes the highest of all, because its target can catch up.
+    /// Tells a leader how much the caller wants this peer as its successor. A higher number is
+    /// better, and 0 means that the peer is ineligible. It counts when the leader chooses a
+    /// successor itself:
+    ///
+    /// - Usually the leader takes, of the peers that are not loading their state, the one with the
+    ///   longest log, and the highest preference among equal logs. Peers that have a preference
+    ///   above 0 and all committed entries come before all others.
+    /// - A leader that hands over because it is loading its state takes the highest preference
+    ///   whatever the log, because its target has time to catch up. It never takes a peer with 0.
     pub fn note_preference(&mut self, peer: NodeId, preference: u16) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(peer)
@@ -52,8 +68,12 @@ impl Node {
         }
     }
 
-    /// The preferred active voter, or that with most of the log on disk; one that is loading its
-    /// state only if all are.
+    /// The best of the peers that can take over. In this order, it counts that a peer
+    ///
+    /// 1. is not loading,
+    /// 2. is wanted: it has a preference above 0, and all committed entries,
+    /// 3. has more of the log on disk,
+    /// 4. has a higher preference.
     fn best_successor<'a>(&self, leader: &'a Leader) -> Option<&'a Progress> {
         let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
         let rank = |peer: &Progress| {
@@ -66,8 +86,10 @@ impl Node {
         able.reduce(|a, b| if rank(b) > rank(a) { b } else { a })
     }
 
+    /// Whether the peer is a voter that has answered lately.
     pub(super) fn can_take_over(&self, leader: &Leader, peer: &Progress) -> bool {
-        // In a joint phase, a voter that is being removed would have to step down at once.
+        // In a joint configuration, `voters` has only the new voters. One that is being removed
+        // would have to step down at once.
         self.membership().voters().contains(&peer.id)
             && peer.is_active(self.now, self.contact_timeout(leader))
     }
@@ -92,7 +114,7 @@ impl Node {
         }
     }
 
-    /// Sends TimeoutNow again after a heartbeat, because it may have been lost.
+    /// Makes TimeoutNow due again after a heartbeat, because it may have been lost.
     pub(super) fn rearm_timeout_now(&mut self) {
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.due = true;
@@ -113,13 +135,15 @@ impl Node {
     }
 
     /// Steps down if this leader no longer has a vote (thesis §4.2.2). Its last messages have just
-    /// told the others that the configuration without it is committed. If it is no member at all,
-    /// nobody sends it the later entries, so it does not learn what becomes of them.
+    /// told the others that the configuration without it is committed.
     pub(super) fn step_down_if_not_voter(&mut self) {
         if !self.is_committed_as_non_voter() {
             return;
         }
         self.step_down_and_transfer();
+
+        // Nobody sends entries to a node that is no member at all. So it never learns whether its
+        // open proposals are committed.
         if !self.membership().contains(self.config.id) {
             let unknown = |(first, last)| ProposalOutcome { first, last, fate: Fate::Unknown };
             self.proposal_outcomes.extend(self.proposals.drain(..).map(unknown));
