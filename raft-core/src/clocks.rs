@@ -29,10 +29,10 @@ pub struct Clocks {
 struct ClockOffset {
     /// The greatest distance in the window that began at `since`, and in the one before it.
     greatest: i64,
-    before: Option<i64>,
+    previous_greatest: Option<i64>,
     /// `None` after a reset: the next sample replaces both distances.
-    since: Option<Instant>,
-    heard: Instant,
+    window_start: Option<Instant>,
+    last_heard: Instant,
 }
 
 impl Clocks {
@@ -47,15 +47,15 @@ impl Clocks {
             return;
         }
         let distance = saturating_diff(time.0, millis(now));
-        let sight = self.peers.entry(peer).or_insert_with(|| ClockOffset::new(distance, now));
-        sight.add_sample(distance, now);
+        let offset = self.peers.entry(peer).or_insert_with(|| ClockOffset::new(distance, now));
+        offset.add_sample(distance, now);
     }
 
     /// Resets the estimate for a peer, because it may have restarted with another clock: only its
     /// messages from now on count.
     pub fn reset(&mut self, peer: NodeId) {
-        if let Some(sight) = self.peers.get_mut(&peer) {
-            sight.since = None;
+        if let Some(offset) = self.peers.get_mut(&peer) {
+            offset.window_start = None;
         }
     }
 
@@ -63,55 +63,62 @@ impl Clocks {
     /// heartbeat.
     #[must_use]
     pub fn is_recently_active(&self, now: Instant, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|sight| now < sight.heard.after(WINDOW))
+        self.peers.get(&peer).is_some_and(|offset| now < offset.last_heard.after(WINDOW))
     }
 
     /// Whether no other node has been heard lately, so that there is no clock to compare with.
     #[must_use]
     pub fn is_alone(&self, now: Instant) -> bool {
-        !self.peers.values().any(|sight| sight.is_fresh(now))
+        !self.peers.values().any(|offset| offset.is_fresh(now))
     }
 
     /// Cluster time, the timestamp for the next entry: `own`, this node's wall clock, if that is
     /// close to the median of all clocks, else the median.
     #[must_use]
     pub fn cluster_time(&self, now: Instant, own: Timestamp) -> Timestamp {
-        let heard = self.peers.values().filter(|sight| sight.is_fresh(now));
-        let others = heard.map(|sight| millis(now).saturating_add_signed(sight.estimate()));
+        let fresh = self.peers.values().filter(|offset| offset.is_fresh(now));
+        let others = fresh.map(|offset| millis(now).saturating_add_signed(offset.estimate()));
         Timestamp(replace_outlier_with_median(own.0, others.collect()))
     }
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
     /// it is behind.
     pub fn offsets(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
-        let own = saturating_diff(own.0, millis(now));
-        self.peers.retain(|_, sight| sight.is_fresh(now));
-        self.peers.iter().map(|(&id, sight)| (id, sight.estimate().saturating_sub(own))).collect()
+        let own_distance = saturating_diff(own.0, millis(now));
+        self.peers.retain(|_, offset| offset.is_fresh(now));
+        let ahead = |offset: &ClockOffset| offset.estimate().saturating_sub(own_distance);
+        self.peers.iter().map(|(&id, offset)| (id, ahead(offset))).collect()
     }
 }
 
 impl ClockOffset {
     const fn new(distance: i64, now: Instant) -> Self {
-        Self { greatest: distance, before: None, since: Some(now), heard: now }
+        Self {
+            greatest: distance,
+            previous_greatest: None,
+            window_start: Some(now),
+            last_heard: now,
+        }
     }
 
     fn add_sample(&mut self, distance: i64, now: Instant) {
-        self.heard = now;
-        if self.since.is_some_and(|since| now < since.after(WINDOW)) {
+        self.last_heard = now;
+        if self.window_start.is_some_and(|since| now < since.after(WINDOW)) {
             self.greatest = self.greatest.max(distance);
             return;
         }
-        let follows = self.since.is_some_and(|since| now < since.after(2 * WINDOW));
-        self.before = follows.then_some(self.greatest);
-        (self.greatest, self.since) = (distance, Some(now));
+        let is_next_window = self.window_start.is_some_and(|since| now < since.after(2 * WINDOW));
+        self.previous_greatest = is_next_window.then_some(self.greatest);
+        self.greatest = distance;
+        self.window_start = Some(now);
     }
 
     fn estimate(self) -> i64 {
-        self.before.map_or(self.greatest, |before| before.max(self.greatest))
+        self.previous_greatest.map_or(self.greatest, |previous| previous.max(self.greatest))
     }
 
     fn is_fresh(&self, now: Instant) -> bool {
-        now < self.heard.after(KEPT)
+        now < self.last_heard.after(KEPT)
     }
 }
 

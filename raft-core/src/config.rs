@@ -194,11 +194,13 @@ impl Config {
     /// # Errors
     /// The first field that breaks its rule.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let broken = |rule: &Rule| !rule.holds;
-        match self.timing_rules().into_iter().chain(self.size_rules()).find(broken) {
-            Some(Rule { field, value, rule, .. }) => Err(ConfigError { field, value, rule }),
-            None => Ok(()),
+        let rules = self.timing_rules().into_iter().chain(self.size_rules());
+        for Rule { field, value, holds, rule } in rules {
+            if !holds {
+                return Err(ConfigError { field, value, rule });
+            }
         }
+        Ok(())
     }
 
     /// The largest command that [`Node::propose`](crate::Node::propose) accepts, in bytes: it fits

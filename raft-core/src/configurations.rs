@@ -57,11 +57,13 @@ impl Configurations {
     /// The newest name of the cluster, if it is committed: by `committed`, or because another
     /// configuration follows, which a leader appends only after a commit of the one before.
     pub(crate) fn committed_cluster_id(&self, committed: LogIndex) -> Option<DirectoryId> {
-        let names =
-            |stack: &[(LogIndex, Membership)]| stack.iter().rev().find_map(|it| it.1.cluster());
-        let is_open = self.stack.len() > 1 && self.current_index() > committed;
-        let certain = &self.stack[..self.stack.len() - usize::from(is_open)];
-        names(&self.stack).filter(|&name| names(certain) == Some(name))
+        let newest_id_in = |stack: &[(LogIndex, Membership)]| {
+            stack.iter().rev().find_map(|(_, members)| members.cluster())
+        };
+        let is_last_uncommitted = self.stack.len() > 1 && self.current_index() > committed;
+        let certain = &self.stack[..self.stack.len() - usize::from(is_last_uncommitted)];
+        let newest = newest_id_in(&self.stack)?;
+        (newest_id_in(certain) == Some(newest)).then_some(newest)
     }
 
     /// Whether the member with this node's id is this node. The newest configuration with that id

@@ -79,25 +79,27 @@ impl Contacts {
     /// move of the whole cluster, only the configuration has the new addresses.
     #[must_use]
     pub fn address(&self, id: NodeId, failures: usize) -> Option<&str> {
-        let told = self.entries.get(&id).map(|entry| &entry.address);
+        let last_known = self.entries.get(&id).map(|entry| &entry.address);
         let (configured, alternative) = (self.configured.get(&id), self.alternatives.get(&id));
         let other = match failures % 4 {
             1 => configured.or(alternative),
             3 => alternative.or(configured),
             _ => None,
         };
-        other.or(told).map(String::as_str)
+        other.or(last_known).map(String::as_str)
     }
 
     /// Updates an address: the node answered at `there` instead of `before`, its last known
     /// address. Does nothing if that has changed since. Returns whether anything changed, as the
     /// methods below do.
     pub fn update_address(&mut self, id: NodeId, before: &str, there: &str) -> bool {
-        let entry = self.entries.get_mut(&id).filter(|entry| entry.address == before);
-        entry.filter(|_| before != there).is_some_and(|entry| {
-            self.alternatives.insert(id, core::mem::replace(&mut entry.address, there.to_owned()));
-            true
-        })
+        let Some(entry) = self.entries.get_mut(&id) else { return false };
+        if entry.address != before || before == there {
+            return false;
+        }
+        let replaced = core::mem::replace(&mut entry.address, there.to_owned());
+        self.alternatives.insert(id, replaced);
+        true
     }
 
     /// Sets a node's address, and its metadata unless that is empty, at the request of an
@@ -117,7 +119,7 @@ impl Contacts {
 
     /// Takes over contacts of which another node has a newer version.
     pub fn merge(&mut self, told: Vec<(NodeId, Contact)>) -> bool {
-        let mut is_new = false;
+        let mut changed = false;
         for (id, Contact { address, metadata, version, directory: _ }) in told {
             let known = self.entries.get(&id);
             // Version 0 is another node's configuration, which may be meant only for that node.
@@ -131,7 +133,7 @@ impl Contacts {
             {
                 continue;
             }
-            is_new = true;
+            changed = true;
             if id != self.own {
                 let directory = known.and_then(|known| known.directory);
                 self.entries.insert(id, Contact { address, metadata, version, directory });
@@ -141,7 +143,7 @@ impl Contacts {
                 own.version = version.saturating_add(1);
             }
         }
-        is_new
+        changed
     }
 
     /// Records the address that an admitted node has announced for itself, whatever its version.
@@ -154,17 +156,20 @@ impl Contacts {
     /// Records the metadata of a node, from that node itself. The version does not matter: it stays
     /// the same when a node starts with other metadata and announces no address.
     pub fn record_metadata(&mut self, id: NodeId, metadata: &str) -> bool {
-        let entry = self.entries.get_mut(&id);
-        entry.filter(|entry| id != self.own && entry.metadata != metadata).is_some_and(|entry| {
-            metadata.clone_into(&mut entry.metadata);
-            true
-        })
+        let Some(entry) = self.entries.get_mut(&id) else { return false };
+        if id == self.own || entry.metadata == metadata {
+            return false;
+        }
+        metadata.clone_into(&mut entry.metadata);
+        true
     }
 
     /// Records the directory id of a node that was admitted.
     pub fn record_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
-        let entry = self.entries.get_mut(&id);
-        entry.is_some_and(|entry| core::mem::replace(&mut entry.directory, directory) != directory)
+        let Some(entry) = self.entries.get_mut(&id) else { return false };
+        let changed = entry.directory != directory;
+        entry.directory = directory;
+        changed
     }
 
     /// Forgets the directories of these nodes, which may come back with new ones.

@@ -173,8 +173,8 @@ impl Node {
         let applied = snapshot.as_ref().map_or(position.index, Snapshot::index);
         let mut random = Random::new(config.seed);
         // Before this start the node may have heard from a leader that still holds a lease.
-        let leases = config.lease_clock_drift_ppm.is_some();
-        let sticky_until = if leases { now.after(config.election_timeout) } else { now };
+        let uses_leases = config.lease_clock_drift_ppm.is_some();
+        let sticky_until = if uses_leases { now.after(config.election_timeout) } else { now };
         let election_deadline = now.after(random.jittered_timeout(config.election_timeout));
         let mut node = Self {
             outbox: Outbox::new(config.seed, hard_state),
@@ -382,8 +382,8 @@ impl Node {
     pub fn deadline(&self) -> Instant {
         let of_role = match &self.role {
             Role::Leader(leader) => {
-                let gives_up = self.quorum_deadline(leader).min(self.disk_stall_deadline());
-                gives_up.min(leader.heartbeat_due).min(Self::transfer_deadline(leader))
+                let steps_down_at = self.quorum_deadline(leader).min(self.disk_stall_deadline());
+                steps_down_at.min(leader.heartbeat_due).min(Self::transfer_deadline(leader))
             }
             Role::Follower(follower) => self.election_timer().min(follower.reads.retry_deadline()),
             Role::PreCandidate(_) | Role::Candidate(_) => self.election_timer(),
