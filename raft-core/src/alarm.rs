@@ -1,11 +1,16 @@
 //! The timers of a node, for model checkers, which have no clock.
+//!
+//! With real times a node would have infinitely many states. So a model checker *normalizes* time
+//! after each step: the clock and all expired deadlines move to [`Alarm::ORIGIN`], and each pending
+//! deadline moves to the fixed moment of its kind, its [`Alarm`]. The checker then chooses which
+//! alarm fires next.
 
 use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Timer of a node whose [time is abstracted](crate::Node::normalize_time) for model checking. To fire
-/// one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
+/// Timer of a node whose [time is abstracted](crate::Node::normalize_time) for model checking. To
+/// fire one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
 /// [`fires_at`](Self::fires_at), and call [`normalize_time`](crate::Node::normalize_time) again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
@@ -19,7 +24,8 @@ pub enum Alarm {
     Election,
     /// A leader gives up a transfer of leadership (thesis §3.10).
     Transfer,
-    /// A leader steps down because its disk hangs; another node does not campaign for that reason.
+    /// The node's disk counts as hanging: a leader steps down, and any other node does not
+    /// campaign.
     Disk,
     /// A leader steps down because it has not heard from a majority (thesis §6.2).
     Quorum,
@@ -29,12 +35,13 @@ pub enum Alarm {
 }
 
 impl Alarm {
-    /// Time origin: the clock of a node after [`normalize_time`](crate::Node::normalize_time). Also start
-    /// a node at this time.
+    /// Time origin: the clock of a node after [`normalize_time`](crate::Node::normalize_time). Also
+    /// start a node at this time.
     pub const ORIGIN: Instant = Instant::from_nanos(1 << 62);
 
-    /// Deadline of this timer. Timers of the same role fire in the order of this list, so that each
-    /// can fire before the ones that matter more.
+    /// The deadline of this timer. The deadlines rise in the order of the variants, and firing one
+    /// timer lets the earlier ones expire too. So the timers with greater consequences come later:
+    /// a heartbeat can be due without the leader losing its quorum.
     #[must_use]
     pub const fn fires_at(self) -> Instant {
         Instant::from_nanos(Self::ORIGIN.as_nanos() + self as u64)
@@ -48,7 +55,8 @@ pub(crate) struct TimeNormalizer {
 }
 
 impl TimeNormalizer {
-    /// Maps a deadline to the origin if it has expired, else to the time of `alarm`.
+    /// Maps a deadline to the origin if it has expired, else to the time of `alarm`. A deadline of
+    /// `FAR_FUTURE` means never, and stays.
     pub(crate) fn normalize_deadline(self, moment: &mut Instant, alarm: Alarm) {
         if *moment <= self.passed {
             *moment = Alarm::ORIGIN;
@@ -57,7 +65,8 @@ impl TimeNormalizer {
         }
     }
 
-    /// Maps the start of a timer that expires after `timeout`, so that its deadline is normalized.
+    /// For a timer that is stored as its start, `moment`, and expires `timeout` later. Moves the
+    /// start so that the deadline is normalized.
     pub(crate) fn normalize_timer_start(
         self,
         moment: &mut Instant,

@@ -3,6 +3,11 @@
 //! Timestamps of entries never fall, so a leader whose clock is ahead would move the cluster's time
 //! ahead for good. It uses its own clock only while that is close to the median of all clocks, and
 //! otherwise the median.
+//!
+//! Each message carries its sender's wall clock. The receiver subtracts its own monotonic clock,
+//! and keeps that *distance*; adding it to a later monotonic time gives the peer's clock at that
+//! time. A message's delay makes the distance too small, never too great. So the greatest recent
+//! distance is the best estimate.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,7 +15,8 @@ use core::time::Duration;
 
 use crate::types::{Instant, NodeId, Timestamp};
 
-/// Messages can be late, never early: of those that come within this time, the fastest one counts.
+/// The length of a window of samples. Only the current window and the one before it count, so that
+/// the estimate follows a clock that was set back.
 const WINDOW: Duration = Duration::from_secs(2);
 
 /// How long a node's clock counts after its last message.
@@ -27,8 +33,9 @@ pub struct Clocks {
 /// right when the wall clock here jumps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ClockOffset {
-    /// The greatest distance in the window that began at `since`, and in the one before it.
+    /// The greatest distance in the current window.
     greatest: i64,
+    /// The greatest distance in the window before it, unless a long silence lay in between.
     previous_greatest: Option<i64>,
     /// `None` after a reset: the next sample replaces both distances.
     window_start: Option<Instant>,
@@ -41,7 +48,8 @@ impl Clocks {
     pub const SKEW_MS_MAX: u64 = 1000;
 
     /// Records a clock sample: a message that arrived at `now`, a monotonic time, and that was sent
-    /// when the wall clock of `peer` showed `time`; 0 if the message does not carry it.
+    /// when the wall clock of `peer` showed `time`. A `time` of 0 means that the message carried no
+    /// clock, and is ignored.
     pub fn observe(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
         if time.0 == 0 {
             return;
@@ -82,7 +90,7 @@ impl Clocks {
     }
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
-    /// it is behind.
+    /// it is behind. This also forgets the peers that have not been heard lately.
     pub fn offsets(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
         let own_distance = saturating_diff(own.0, millis(now));
         self.peers.retain(|_, offset| offset.is_fresh(now));
@@ -107,6 +115,8 @@ impl ClockOffset {
             self.greatest = self.greatest.max(distance);
             return;
         }
+
+        // The window is over, so this sample begins a new one.
         let is_next_window = self.window_start.is_some_and(|since| now < since.after(2 * WINDOW));
         self.previous_greatest = is_next_window.then_some(self.greatest);
         self.greatest = distance;

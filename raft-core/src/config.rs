@@ -15,20 +15,21 @@ pub struct Config {
     pub id: NodeId,
     /// The Raft group; 0 in a cluster with a single group.
     pub group: GroupId,
-    /// Directory id of this node's log. Configurations [record](crate::Membership::directory) the
-    /// directory ids of the members: one that has another directory for this node's id refers to
-    /// another node. With `None`, the default, every configuration with this node's id refers to
-    /// this node.
+    /// The random id of the data directory that holds this node's log. It tells this node from an
+    /// earlier or later member with the same `id`: the membership entries of the log
+    /// [record](crate::Membership::directory) each member's directory, and an entry with another
+    /// directory for this `id` refers to another node. With `None`, the default, every entry with
+    /// this `id` refers to this node.
     pub directory: Option<DirectoryId>,
     /// Whether the directory was created to join an existing cluster. Another node may have had
-    /// this node's number before, so the node neither campaigns nor votes until its log names its
-    /// own directory. So add it as a learner first, and make it a voter once it has the entry that
-    /// names it. False unless set.
+    /// this `id` before, so the node neither campaigns nor votes until its log records its own
+    /// directory. Add it as a learner first, and make it a voter once it has that entry. False
+    /// unless set.
     pub joined: bool,
     /// The seed of the election timeout jitter, which is also the boot id of the node: use a fresh
-    /// random number at every start. With an earlier start's seed, the node takes a late answer to
-    /// that start for a fresh one, and may serve a stale read. Two runs with the same seed and the
-    /// same inputs give the same outputs, byte for byte.
+    /// random number at every start. With an earlier start's seed, the node mistakes a late answer
+    /// to a request of that start for a fresh one, and may serve a stale read. Two runs with the
+    /// same seed and the same inputs give the same outputs, byte for byte.
     pub seed: u64,
     /// Election timeout, before jitter: a follower that hears nothing campaigns after a random time
     /// between this and twice this (§5.2), and a leader that hears from no quorum for twice this
@@ -41,8 +42,8 @@ pub struct Config {
     pub election_timeout: Duration,
     /// How often an idle leader shows that it is alive; 50 ms unless set.
     pub heartbeat_interval: Duration,
-    /// How many bytes of entries one AppendEntries carries at the most (a single larger entry travels
-    /// alone); 1 MiB unless set.
+    /// How many bytes of entries one AppendEntries carries at the most (a single larger entry
+    /// travels alone); 1 MiB unless set.
     pub append_bytes_max: u64,
     /// Pipelining depth: how many AppendEntries may be in flight to one peer; 64 unless set.
     #[doc(alias = "pipelining")]
@@ -62,24 +63,27 @@ pub struct Config {
     /// Backpressure on reads: how many reads may wait for their index at once; 100,000 unless set.
     #[doc(alias = "backpressure")]
     pub waiting_reads_max: usize,
-    /// The largest message that the transport carries, in bytes: nothing larger is accepted into the
-    /// log or sent; 4 MiB unless set.
+    /// The largest message that the transport carries, in bytes: nothing larger is accepted into
+    /// the log or sent; 4 MiB unless set.
     pub frame_bytes_max: u64,
     /// A new snapshot of the state machine is [due](crate::Output::snapshot_due) (§7) when the
-    /// applied entries after the newest one are as long as that, but not before they have this many
-    /// bytes; 64 MiB unless set. So the writing of snapshots costs at most as much as that of the
-    /// log, until the state outgrows `snapshot_after_bytes_max`. While a follower catches up from a
-    /// snapshot, the leader waits for this many bytes and the size of its newest snapshot. With
-    /// `stagger_snapshots`, the threshold is up to a quarter lower, and the cost up to a third higher.
+    /// entries applied since the newest snapshot have as many bytes as that snapshot, and at least
+    /// this many; 64 MiB unless set. So writing snapshots costs at most as much as writing the log,
+    /// until the state outgrows `snapshot_after_bytes_max`.
+    ///
+    /// While a follower catches up from a snapshot, the leader waits for this many bytes and the
+    /// size of its newest snapshot. With `stagger_snapshots`, the threshold is up to a quarter
+    /// lower, and the cost up to a third higher.
     pub snapshot_after_bytes: u64,
-    /// With this many bytes of applied entries a snapshot is due although the newest one is longer;
-    /// 128 MiB unless set. This limits the memory for the log, and the time in which a restarted
-    /// node applies it again. The disk pays for it: a state of ten times this size writes ten bytes
-    /// of snapshots for each byte of entries. It has no effect below `snapshot_after_bytes`.
+    /// After this many bytes of applied entries a snapshot is due even if the newest snapshot is
+    /// larger; 128 MiB unless set. This limits the memory for the log, and the time in which a
+    /// restarted node applies it again. The disk pays for it: a state of ten times this size writes
+    /// ten bytes of snapshots for each byte of entries. It has no effect below
+    /// `snapshot_after_bytes`.
     pub snapshot_after_bytes_max: u64,
-    /// Whether each voter lowers the snapshot threshold by a different part, of less than a quarter.
-    /// All logs grow alike, so otherwise all nodes are busy with a snapshot at the same time, and
-    /// every majority is slow. Off by default; raft-grpc turns it on.
+    /// Whether each voter lowers the snapshot threshold by a different part, of less than a
+    /// quarter. All logs grow alike, so otherwise all nodes are busy with a snapshot at the same
+    /// time, and every majority is slow. Off by default; raft-grpc turns it on.
     pub stagger_snapshots: bool,
     /// How many bytes of entries before a snapshot's end stay in the log, so that a follower that
     /// was away for a moment needs no snapshot; 16 MiB unless set.
@@ -89,25 +93,26 @@ pub struct Config {
     /// Pipelining window for snapshots: how many bytes may be sent and not stored yet. With 0, the
     /// default, one chunk travels at a time; raft-grpc chooses eight chunks.
     ///
-    /// The smaller window of both ends counts. The storage may get a [chunk](crate::Incoming::Chunk)
-    /// before it has answered the last one. It must answer each once and in order, and skip one that
-    /// does not follow its bytes.
+    /// The smaller of the sender's and the receiver's window counts. With a window, the receiver's
+    /// storage may get a [chunk](crate::Incoming::Chunk) before it has answered the last one. It
+    /// must answer each chunk once and in order, and skip a chunk that does not begin where its
+    /// stored bytes end.
     ///
-    /// Pipelined snapshots need ordered delivery: each gap resets the window, which makes a transfer
-    /// far slower than no pipelining.
+    /// Pipelined snapshots need ordered delivery: each gap resets the window, which makes a
+    /// transfer far slower than no pipelining.
     #[doc(alias = "pipelining")]
     pub snapshot_window_bytes: u64,
     /// When a leader makes a learner a voter by itself; never unless set.
     pub promotion: Promotion,
     /// How far the clocks of two members may drift apart, in millionths, for lease reads (thesis
     /// §6.4.1). `None`, the default, turns leases off: lease reads ask a majority like all others.
-    /// It must be the same on all members, and with it `election_timeout`; until all members run
+    /// This value and `election_timeout` must be the same on all members. Until all members run
     /// with it, clients must not request lease reads.
     pub lease_clock_drift_ppm: Option<u32>,
-    /// Whether a follower's request for a read index counts as its confirmation of the leader. Among
-    /// three voters, a linearizable read at a follower then takes two messages instead of six. It
-    /// relies on no clock, and may differ between members. Off by default, as in thesis §6.4;
-    /// raft-grpc turns it on.
+    /// Whether a follower's request for a read index counts as its confirmation of the leader.
+    /// Among three voters, a linearizable read at a follower then takes two messages instead of
+    /// six. It relies on no clock, and may differ between members. Off by default, as in thesis
+    /// §6.4; raft-grpc turns it on.
     pub read_requests_confirm: bool,
 }
 
@@ -292,6 +297,7 @@ impl Config {
 
 const MILLION: u128 = 1_000_000;
 
+/// The result of checking one rule on one field. It becomes a [`ConfigError`] unless it `holds`.
 struct Rule {
     field: &'static str,
     value: u128,

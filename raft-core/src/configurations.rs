@@ -1,5 +1,9 @@
 //! The configurations in a log: each takes effect when it is appended, until it is truncated (§6: a
 //! server uses the latest configuration in its log, committed or not).
+//!
+//! A *configuration* is a [`Membership`] with the index of the entry that brought it. Besides the
+//! members' ids it can record the id of the cluster, and each member's *directory*: the random id
+//! of its data directory, which tells it from an earlier member with the same node id.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -9,7 +13,9 @@ use crate::entry::{Entry, Payload};
 use crate::membership::Membership;
 use crate::types::{DirectoryId, LogIndex, NodeId};
 
-/// A stack of memberships by log index. Invariants: never empty, indexes rise.
+/// A stack of memberships by log index. It is never empty, and its indexes rise. The first element
+/// is the membership as of the log's base, the point up to which the log is compacted. No
+/// truncation removes it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Configurations {
     stack: Vec<(LogIndex, Membership)>,
@@ -54,8 +60,11 @@ impl Configurations {
         self.stack[first..].iter().any(|(_, membership)| membership.is_voter(id))
     }
 
-    /// The newest name of the cluster, if it is committed: by `committed`, or because another
-    /// configuration follows, which a leader appends only after a commit of the one before.
+    /// The newest cluster id in the log, if it is known to be committed.
+    ///
+    /// Only the last configuration needs the commit index `committed` for that. All earlier ones
+    /// are committed, because a leader appends a configuration only after a commit of the one
+    /// before.
     pub(crate) fn committed_cluster_id(&self, committed: LogIndex) -> Option<DirectoryId> {
         let newest_id_in = |stack: &[(LogIndex, Membership)]| {
             stack.iter().rev().find_map(|(_, members)| members.cluster())
@@ -67,9 +76,10 @@ impl Configurations {
     }
 
     /// Whether the member with this node's id is this node. The newest configuration with that id
-    /// decides: an earlier one may refer to a node that had the id before. A bootstrap
-    /// configuration, or one of an older program, records no directory, and refers to a node that
-    /// did not join later.
+    /// decides, because an earlier one may refer to a node that had the id before.
+    ///
+    /// A bootstrap configuration, or one that an older program wrote, records no directory. It
+    /// refers to this node unless this node `joined`, which means that it was added later.
     pub(crate) fn matches_node_identity(&self, node: &Config) -> bool {
         let newest = self.stack.iter().rev().find(|(_, members)| members.contains(node.id));
         match newest.and_then(|(_, members)| members.directory(node.id)) {

@@ -1,9 +1,14 @@
-//! The address book of the members. A member's number identifies it; its address may change. Every
-//! node announces its own address when it starts, and all nodes exchange the addresses that they
-//! know. A member's own announcement takes precedence over what others say.
+//! The address book of the members. A member's number, its [`NodeId`], identifies it; its address
+//! may change. Every node announces its own address when it starts, and all nodes exchange the
+//! addresses that they know.
 //!
-//! Addresses do not decide [who is a member](crate::transport::Admission): a wrong address costs a refused
-//! hello.
+//! Each contact has a *version*, and the greatest one wins. A node announces itself with the time
+//! of its start as the version, and raises that above any version of its contact that it hears of.
+//! So a member's own announcement takes precedence over what others say. An address that only
+//! comes from a node's configuration has version 0.
+//!
+//! Addresses do not decide [who is a member](crate::transport::Admission): a wrong address only
+//! costs a refused handshake.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -22,8 +27,9 @@ pub struct Contact {
     pub metadata: String,
     /// The version of this data; nodes keep the greatest.
     pub version: u64,
-    /// Its directory when it was last admitted, for [`Admission::admit_inbound`](crate::transport::Admission::admit_inbound).
-    /// Other nodes do not get it.
+    /// The id of the member's data directory at its last successful handshake, for
+    /// [`Admission::admit_inbound`](crate::transport::Admission::admit_inbound). It is not sent to
+    /// other nodes.
     pub directory: Option<DirectoryId>,
 }
 
@@ -34,8 +40,9 @@ pub struct Contacts {
     entries: BTreeMap<NodeId, Contact>,
     /// The addresses in the node's configuration.
     configured: BTreeMap<NodeId, String>,
-    /// For a node, an address that its entry has overruled. It may be right all the same: a machine
-    /// that had the number before can announce a newer one, or answer at the configured one.
+    /// A second address to try for a node, which has lost against the one in `entries`. It may be
+    /// the right one all the same: a retired machine with the same number can announce a newer
+    /// version, or answer at the configured address.
     alternatives: BTreeMap<NodeId, String>,
 }
 
@@ -43,10 +50,12 @@ impl Contacts {
     /// The most contacts that a node keeps; no cluster has as many members.
     pub const MAX: usize = 1024;
 
-    /// Merges the contacts that the node `remembered` from its last boot, the configured addresses
-    /// of nodes that it did not know, and the node's own contact. If `now_ms` is given,
-    /// milliseconds since the epoch, the node announces its contact: the version is then newer than
-    /// all that it announced before, even if nothing was remembered.
+    /// Merges the contacts that the node `remembered` from its last run, the `configured` addresses
+    /// of nodes for which it has learned no other, and the node's own `contact`.
+    ///
+    /// To announce the own contact, pass `now_ms`, the milliseconds since the epoch. The time
+    /// becomes the version, so that it is newer than all earlier announcements even if nothing was
+    /// remembered.
     #[must_use]
     pub fn new(
         own: NodeId,
@@ -81,6 +90,8 @@ impl Contacts {
     pub fn address(&self, id: NodeId, failures: usize) -> Option<&str> {
         let last_known = self.entries.get(&id).map(|entry| &entry.address);
         let (configured, alternative) = (self.configured.get(&id), self.alternatives.get(&id));
+        // Every second attempt goes to the last known address. In between, the configured address
+        // and the alternative take turns.
         let other = match failures % 4 {
             1 => configured.or(alternative),
             3 => alternative.or(configured),
@@ -90,8 +101,8 @@ impl Contacts {
     }
 
     /// Updates an address: the node answered at `there` instead of `before`, its last known
-    /// address. Does nothing if that has changed since. Returns whether anything changed, as the
-    /// methods below do.
+    /// address. Does nothing if the last known address is no longer `before`. Returns whether the
+    /// node's contact changed.
     pub fn update_address(&mut self, id: NodeId, before: &str, there: &str) -> bool {
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         if entry.address != before || before == there {
@@ -103,7 +114,8 @@ impl Contacts {
     }
 
     /// Sets a node's address, and its metadata unless that is empty, at the request of an
-    /// operator. This counts until the node itself announces something else.
+    /// operator. This counts until the node itself announces something else. Returns whether the
+    /// node's contact changed.
     pub fn set(&mut self, id: NodeId, address: &str, metadata: &str) -> bool {
         let known = self.entries.get(&id).cloned().unwrap_or_default();
         let metadata =
@@ -117,12 +129,15 @@ impl Contacts {
         true
     }
 
-    /// Takes over contacts of which another node has a newer version.
+    /// Takes over those of the contacts that a peer has `told` which are unknown here, or have a
+    /// newer version. Returns whether any contact changed.
     pub fn merge(&mut self, told: Vec<(NodeId, Contact)>) -> bool {
         let mut changed = false;
         for (id, Contact { address, metadata, version, directory: _ }) in told {
             let known = self.entries.get(&id);
-            // Version 0 is another node's configuration, which may be meant only for that node.
+            // Of two addresses with the same version either may be right, so the peer's becomes the
+            // alternative. That does not apply to version 0: such an address comes from another
+            // node's configuration, and may be meant only for that node.
             let is_tie = |known: &Contact| known.version == version && known.address != address;
             if version > 0 && known.is_some_and(is_tie) {
                 self.alternatives.insert(id, address);
@@ -133,20 +148,22 @@ impl Contacts {
             {
                 continue;
             }
+
             changed = true;
             if id != self.own {
                 let directory = known.and_then(|known| known.directory);
                 self.entries.insert(id, Contact { address, metadata, version, directory });
             } else if let Some(own) = self.entries.get_mut(&id) {
-                // This node's clock was ahead when it announced that version. Its present address
-                // must win.
+                // The peer has a newer version of this node's own contact, for example because this
+                // node's clock was ahead at an earlier start. The present address must win.
                 own.version = version.saturating_add(1);
             }
         }
         changed
     }
 
-    /// Records the address that an admitted node has announced for itself, whatever its version.
+    /// Records the address that an admitted node has announced for itself. If its contact has
+    /// another address, this one becomes the second address to try, whatever its version.
     pub fn record_address(&mut self, id: NodeId, address: &str) {
         if self.entries.get(&id).is_some_and(|known| known.address != address) {
             self.alternatives.insert(id, address.to_owned());
@@ -154,7 +171,8 @@ impl Contacts {
     }
 
     /// Records the metadata of a node, from that node itself. The version does not matter: it stays
-    /// the same when a node starts with other metadata and announces no address.
+    /// the same when a node starts with other metadata and announces no address. Returns whether
+    /// the node's contact changed.
     pub fn record_metadata(&mut self, id: NodeId, metadata: &str) -> bool {
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         if id == self.own || entry.metadata == metadata {
@@ -164,7 +182,7 @@ impl Contacts {
         true
     }
 
-    /// Records the directory id of a node that was admitted.
+    /// Records the directory id of a node that was admitted. Returns whether its contact changed.
     pub fn record_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         let changed = entry.directory != directory;
@@ -172,7 +190,8 @@ impl Contacts {
         changed
     }
 
-    /// Forgets the directories of these nodes, which may come back with new ones.
+    /// Forgets the directories of these nodes, which may come back with new ones. Returns whether
+    /// any contact changed.
     pub fn forget_directories(&mut self, which: impl Fn(NodeId) -> bool) -> bool {
         let mut changed = false;
         for (_, entry) in self.entries.iter_mut().filter(|(id, _)| which(**id)) {

@@ -1,4 +1,7 @@
 //! Events in a node: enough to log, to count, and to follow it step by step in a specification.
+//!
+//! A member is known by its *number*, a [`NodeId`], and its *directory*, the random id of its data
+//! directory. A node that replaces a member can have the same number, but has another directory.
 
 use crate::membership::Membership;
 use crate::snapshot::SnapshotId;
@@ -52,9 +55,10 @@ pub enum Event {
         /// The reason.
         why: VoteRefusal,
     },
-    /// This node has refused a vote that it would have given, or the role although it has the votes: the
-    /// log lacks an entry that a peer has [reported](crate::Origin::committed) as committed. If a
-    /// majority lacks it, that majority runs on old copies of its disks.
+    /// A candidate's log lacks an entry that a peer has [reported](crate::Origin::committed) as
+    /// committed. So this node has refused a vote that it would otherwise have given; or it is the
+    /// candidate itself, and does not go on although it has the votes. If a majority lacks the
+    /// entry, that majority runs on old copies of its disks.
     #[non_exhaustive]
     ElectionBlocked {
         /// The peer that has the entry.
@@ -110,8 +114,8 @@ pub enum Event {
         /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// Disk epoch changed: a peer came back with another disk, so what it acknowledged before no
-    /// longer counts.
+    /// A peer came back with a repaired or a new disk, which may lack entries. So what it
+    /// acknowledged before no longer counts.
     DiskEpochChanged {
         /// The peer.
         peer: NodeId,
@@ -170,21 +174,21 @@ pub enum Ignored {
     Misdirected,
     /// A message of an earlier term; if it is a request, the sender gets an answer.
     StaleTerm,
-    /// A message of a term so far ahead that it can only be damage. Nonsense.
+    /// A message of a term so far ahead that it must be corrupt. Nonsense.
     AbsurdTerm,
     /// A request for a vote while the leader is alive (thesis §4.2.3, §9.6).
     LeaderIsAlive,
-    /// A request for a vote to a node that has none, according to its log: the node
-    /// [joined](crate::Config::joined), and its log does not name it yet; or its number now belongs
-    /// to another directory.
+    /// A request for a vote, but this node may not vote. Either it [joined](crate::Config::joined)
+    /// and its log does not record its directory yet, or its log records another directory for its
+    /// number.
     NotAdmitted,
     /// A reply to a request that is no longer open.
     StaleReply,
     /// Entries that are not contiguous, fall in term, have a term above the sender's, or replace
     /// entries that the same leader sent before. Nonsense.
     Malformed,
-    /// A leader's entries, snapshot or read index that contradict committed entries. Nonsense, unless
-    /// disks were rolled back: see [`Node::contradicted_by`](crate::Node::contradicted_by).
+    /// A leader's entries, snapshot or read index that contradict committed entries. Nonsense,
+    /// unless disks were rolled back: see [`Node::contradicted_by`](crate::Node::contradicted_by).
     ContradictsCommit,
     /// AppendEntries of this term from a node that is not its leader. Nonsense.
     SecondLeader,
@@ -196,7 +200,7 @@ pub enum Ignored {
     NotLeader,
     /// Backpressure: a request that this node refuses because too many others wait.
     Busy,
-    /// A receipt from another boot of the node, or for a write that it did not hand out.
+    /// A receipt from before the node's last start, or for a write that it did not hand out.
     ForeignReceipt,
     /// An applied index below the last one reported, or above the last one handed out.
     BadAppliedIndex,
@@ -208,7 +212,7 @@ pub enum Ignored {
     /// A snapshot that does not follow from this node's log, or is not newer than its last one.
     BadSnapshot,
     /// A request to campaign (TimeoutNow) that this node cannot follow: it is not a voter, its disk
-    /// hangs, or it has not loaded its state.
+    /// hangs, or its state machine lags far behind the log.
     CannotLead,
     /// A message from another directory than that of the member with the sender's number.
     OtherDirectory,

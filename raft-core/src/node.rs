@@ -1,7 +1,24 @@
-//! One member of one Raft group: its state and its public methods.
+//! One member of one Raft group: its state and its main public methods.
 //!
-//! [`Node::step`] dispatches each input to the file below `node/` that holds the whole
-//! conversation. Private items of this file are visible only to those files.
+//! A node works in two phases. An input ([`Node::step`], [`Node::receive`], a proposal, a read)
+//! only changes the state in memory. Then [`Node::poll`] *hands out* the work that follows from all
+//! inputs since the last poll: a write for the disk, messages, and committed entries.
+//!
+//! The protocol is in the files below `node/`, each of which adds methods to [`Node`]:
+//!
+//! | files | subject |
+//! |---|---|
+//! | `election`, `replication`, `commit`, `read`, `change`, `transfer`, `snapshot` | one conversation of the protocol each, from its first request to its last reply |
+//! | `precheck`, `identity` | receiving a message, and the checks that every message passes |
+//! | `role`, `pending_reads` | the roles, and the state that only one role has |
+//! | `outbox` | holding messages back until the disk has what they promise |
+//! | `check_quorum`, `slow_disk`, `apply_lag`, `backoff` | leaders that are cut off, and slow disks, state machines and elections |
+//! | `losses`, `rollback` | disks that have lost entries, or have returned to an older state |
+//! | `quiescence` | idle groups that need no heartbeats |
+//! | `invariants`, `fingerprint`, `time_abstraction` | support for tests and model checkers |
+//!
+//! A *boot* is one run of a node, from [`Node::new`] until it stops. A *directory* is the random id
+//! of a node's data directory, which tells a member from an earlier one with the same [`NodeId`].
 
 mod apply_lag;
 mod backoff;
@@ -75,64 +92,83 @@ use crate::write::HardState;
 /// [One table](crate#the-methods-of-a-node) says which methods a driver needs.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its timeouts are [stretched](Self::stretch_timeouts).
+    /// The configuration in effect. The caller may have [stretched](Self::stretch_timeouts) its
+    /// timeouts.
     config: Config,
+    /// The timeouts as they were configured, before any stretching.
     configured: Timeouts,
     random: Random,
+    /// The latest time that the caller has passed in.
     now: Instant,
 
     // Persistent state (Figure 2).
     hard_state: HardState,
     log: Log,
+    /// The memberships in the log. The last one is in effect.
     configurations: Configurations,
 
     // Volatile state.
     role: Role,
     commit_index: LogIndex,
-    /// Committed entries up to here have been handed out.
+    /// The committed entries up to this index have been handed out to the state machine.
     handed_out: LogIndex,
-    /// The state machine has reported these as applied.
+    /// The state machine has reported the entries up to this index as applied.
     applied: LogIndex,
-    /// When this node campaigns, unless it leads or backs off.
+
+    /// When the election timeout expires. `backoff` and `campaigns_from` can delay the campaign.
     election_deadline: Instant,
+    /// The measured latencies of votes, by which a slow election gets more time.
     backoff: ElectionBackoff,
-    /// Times entries from this log to their commit.
+    /// Estimates the commit latency: the time from handing out the write of an entry to its commit.
     commit_time: Stopwatch,
-    /// Its estimate before a quick commit reset it, halved for each commit since.
+    /// A very quick commit resets that estimate, but may have been quick by chance. So this keeps
+    /// the estimate from before the reset, and each further commit halves it.
     former_commit_time: Duration,
+    /// When both estimates are forgotten, unless a similarly slow commit confirms them first.
     commit_time_expiry: Instant,
+    /// Set while this node's disk lacks committed entries. A leader steps down if that lasts.
     overtaken: Option<Overtaken>,
-    /// The caller does not allow it to campaign earlier.
+    /// The caller does not allow this node to campaign before this time.
     campaigns_from: Instant,
-    /// It has not loaded its state, and has let one election timeout pass for the other nodes: it
-    /// campaigns at the next one.
+    /// A node whose state machine lags far behind lets one election timeout pass, so that another
+    /// node can win. This is set once that wait is used up: the node campaigns at the next timeout.
     gave_way: bool,
     /// Until then this node refuses its vote, because it has heard from a leader (thesis §4.2.3).
     sticky_until: Instant,
-    /// This node's own disk epoch, and the newest disk that it has heard of each other node.
+
+    /// Rises when this node's disk is repaired, and so may have lost acknowledged entries.
     disk_epoch: DiskEpoch,
+    /// The newest directory and disk epoch that this node has heard of each peer.
     disks: Vec<PeerDisk>,
-    /// The directory of the candidate that has this node's vote, unless that is from an earlier
-    /// boot.
+    /// The directory of the candidate that has this node's vote. It is not stored, so it is `None`
+    /// for a vote from an earlier boot.
     voted_directory: Option<DirectoryId>,
+    /// The id of the cluster, once this node knows it. It never changes after that.
     cluster: Option<DirectoryId>,
     /// The last entry that this node may have acknowledged and lost; the default if there is none.
+    /// The node elects no log that ends before it, not even its own.
     lost: LogPosition,
-    /// Further losses, each of which binds the node only in the cluster with that id.
+    /// Like `lost`, for deleted earlier logs. Each counts only in the cluster with the given id.
     losses: Vec<(DirectoryId, LogPosition)>,
     /// The last entry that a peer has reported as committed.
+    /// The node elects no log that ends before it, in case a majority of disks was rolled back.
     peer_commit: Option<PeerCommit>,
+    /// The terms of compacted entries, so that a leader's log can still be compared with them.
     compacted_terms: CompactedTerms,
-    /// Only for the caller: the node itself does not act on it.
+    /// A leader whose log contradicts this node's committed entries. The caller must then stop this
+    /// node; the node itself does not act on it.
     contradicted_by: Option<NodeId>,
     /// Counts the request ids of this boot: campaigns, and requests for a read index.
     request_count: u64,
-    /// Runs of entries that were proposed here and whose fate is not known yet, oldest first.
-    /// After a truncation, a run of a later term may have lower indexes.
+    /// The first and last position of each run of entries that were proposed here, and are not yet
+    /// known to be committed or superseded. The oldest run comes first. After a truncation, a run
+    /// of a later term may have lower indexes.
     proposals: VecDeque<(LogPosition, LogPosition)>,
-    /// The membership change that was accepted here and whose fate is not known yet.
+    /// The membership change that was accepted here and whose outcome is not known yet.
     change: Option<PendingChange>,
+    /// How many reads this node has accepted, which is also the id of the last one.
     reads_taken: u64,
+    /// The reads with [`Consistency::AtLeast`] that wait for their index to be committed.
     min_index_reads: VecDeque<MinIndexRead>,
     snapshots: Snapshots,
 
@@ -153,9 +189,12 @@ impl Node {
         Self::with_losses(config, restored, Vec::new(), now)
     }
 
-    /// [`new`](Self::new) for a directory that has deleted earlier logs of this group. `losses` has
-    /// the last entry of each, with the [id](Self::cluster_id) of its cluster. It counts like
-    /// [`Restored::lost`], unless the node or the candidate is known to be of another cluster.
+    /// Like [`new`](Self::new), for a node that has deleted earlier logs of this group from its
+    /// directory. It may have acknowledged their entries, so it must not elect a log without them.
+    ///
+    /// `losses` has the last entry of each deleted log, with the [id](Self::cluster_id) of that
+    /// log's cluster. Each counts like [`Restored::lost`], unless this node or the candidate is
+    /// known to be of another cluster.
     ///
     /// # Errors
     /// The same as for [`new`](Self::new).
@@ -170,12 +209,15 @@ impl Node {
         let Restored { hard_state, disk_epoch, base, entries, snapshot, lost } = restored;
         let LogBase { position, timestamp, membership, membership_index } = base;
         let configurations = Configurations::new(membership_index, membership, &entries);
+        // The state machine starts from the snapshot, whose entries are all committed.
         let applied = snapshot.as_ref().map_or(position.index, Snapshot::index);
         let mut random = Random::new(config.seed);
-        // Before this start the node may have heard from a leader that still holds a lease.
+        // Before this start the node may have heard from a leader that still holds a lease. The
+        // lease relies on this node refusing its vote for an election timeout.
         let uses_leases = config.lease_clock_drift_ppm.is_some();
         let sticky_until = if uses_leases { now.after(config.election_timeout) } else { now };
         let election_deadline = now.after(random.jittered_timeout(config.election_timeout));
+
         let mut node = Self {
             outbox: Outbox::new(config.seed, hard_state),
             configured: Timeouts::from_config(&config),
@@ -222,8 +264,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Feeds in an input. Read `now` after the event happened: with an older time the node relies
-    /// on a lease, or on a leader, for too long.
+    /// Feeds in an input. Read the clock for `now` after the event has happened: with an older time
+    /// the node relies on a lease, or on a leader, for too long.
     pub fn step(&mut self, now: Instant, input: Input) {
         self.advance_clock(now);
         match input {
@@ -299,9 +341,10 @@ impl Node {
     }
 
     /// Hands leadership (thesis §3.10) to the voter `to`, or to the one with most of the log, and
-    /// returns its id. A node that is known to be loading its state is refused. The leader refuses
-    /// proposals until the target leads. It gives up after an election timeout, or after three
-    /// [commit latencies](Self::commit_latency) if that is longer ([`Event::TransferFailed`]).
+    /// returns its id. A target whose state machine is known to lag far behind is refused. The
+    /// leader refuses proposals until the target leads. It gives up after an election timeout, or
+    /// after three [commit latencies](Self::commit_latency) if that is longer
+    /// ([`Event::TransferFailed`]).
     ///
     /// # Errors
     /// The reason why the transfer did not begin. Nothing has changed then.
@@ -329,21 +372,27 @@ impl Node {
     }
 
     /// Sets the earliest time at which this node may campaign; by default there is none. The node
-    /// still votes, and follows any leader. This is for a caller that has a reason to wait: all
-    /// members should take part in the bootstrap of a cluster.
+    /// still votes, and follows any leader. This is for a caller that has a reason to wait, for
+    /// example until all initial members are there to bootstrap a cluster.
     pub fn campaign_from(&mut self, moment: Instant) {
         self.campaigns_from = moment;
     }
 
     /// Returns the [`LogBase`] to store with a snapshot of the state machine as of `index`, which
-    /// must have been reported as applied. `None` if this node no longer has that entry, or does not
-    /// [know its members](Self::knows_members_at). Also `None` if its own disk does not have the
-    /// entry, or the current term and vote, yet: then ask again after the next [`Input::Written`].
-    /// Pass the base back in [`Input::SnapshotCut`] when the snapshot is durable.
+    /// must have been reported as applied. Pass the base back in [`Input::SnapshotCut`] when the
+    /// snapshot is durable.
+    ///
+    /// Returns `None` in these cases:
+    ///
+    /// - This node no longer has that entry, or does not [know the members](Self::knows_members_at)
+    ///   as of it.
+    /// - This node's disk does not have the entry yet, or the current term and vote. Ask again
+    ///   after the next [`Input::Written`].
     #[must_use]
     pub fn snapshot_base(&self, index: LogIndex) -> Option<LogBase> {
-        // Back in an earlier term after a crash, the node could follow a deposed leader, and take that
-        // leader's entries for a contradiction of the snapshot.
+        // If the term is not durable, a crash takes the node back to an earlier term, but keeps the
+        // snapshot. The node could then follow a deposed leader, and take that leader's entries for
+        // a contradiction of the snapshot's committed ones.
         if !self.outbox.is_durable(self.hard_state) {
             return None;
         }
@@ -352,7 +401,11 @@ impl Node {
 
     /// Appends all work for the caller to `output`, and reuses its buffers.
     pub fn poll(&mut self, output: &mut Output) {
+        // The new entries become one shared run, which messages and the write need not copy.
         self.log.seal_tail();
+
+        // These steps wait for the poll, so that one message serves all inputs since the last poll.
+        // Each does nothing unless the role and the state call for it.
         self.start_read_round();
         self.request_read_index();
         self.replicate();
@@ -361,14 +414,20 @@ impl Node {
         self.step_down_if_not_voter();
         self.send_append_ack();
         self.poll_snapshots(output);
-        // The caller has not taken the last write yet, and must not lose it: the next one waits.
+
+        // `output` has room for one write. If the caller has not taken the last one yet, the next
+        // one waits for a later poll.
         if output.write.is_none() && self.has_unwritten() {
             output.write = Some(self.take_write());
         }
+        // No peer may learn of a term or a vote that a crash could still undo.
         self.outbox.flush_if_durable(self.hard_state, &mut output.messages);
+        // A received snapshot goes to the state machine only once it is durable, and the committed
+        // entries after it wait with it. Without such a snapshot the condition is true.
         if self.snapshots.try_emit_restore(self.log.durable_index(), output) {
             self.emit_committed(&mut output.committed);
         }
+
         drain_into(&mut self.read_outcomes, &mut output.reads);
         drain_into(&mut self.proposal_outcomes, &mut output.proposals);
         drain_into(&mut self.change_outcomes, &mut output.changes);
@@ -377,7 +436,8 @@ impl Node {
     }
 
     /// The time at which to call [`step`](Self::step) with [`Input::Timer`]. Any input may move
-    /// it, but none replaces the timer: compare it with the clock after each batch of inputs.
+    /// it, and no other input does the timer's work. So compare it with the clock after each batch
+    /// of inputs.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         let of_role = match &self.role {
@@ -441,13 +501,17 @@ impl Node {
         self.log.get(index)
     }
 
-    /// The position and timestamp of the entry at `index`, if it is in this node's log or is its base.
+    /// The position and timestamp of the entry at `index`, if it is in this node's log or is its
+    /// base.
     #[must_use]
     pub fn position_at(&self, index: LogIndex) -> Option<(LogPosition, Timestamp)> {
         let position = LogPosition::new(self.log.term_at(index)?, index);
         Some((position, self.log.timestamp_at(index)?))
     }
 
+    /// Acts on the deadlines that have passed. A leader acts only on the first one in the order
+    /// below; if another has passed too, [`deadline`](Self::deadline) asks for the next call at
+    /// once.
     fn on_timer(&mut self) {
         if self.now >= self.min_index_read_deadline() {
             self.resolve_min_index_reads();

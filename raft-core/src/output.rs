@@ -10,8 +10,8 @@ use crate::snapshot::{ChunkOrder, Incoming, LogBase, Snapshot};
 use crate::types::{LogIndex, LogPosition};
 use crate::write::Write;
 
-/// Moves items to the end of a buffer of the [`Output`]. Mostly there are none, and `append` would
-/// call `memcpy` even then.
+/// Moves items to the end of a buffer of the [`Output`]. Most polls have no items, and the check
+/// saves the call of `memcpy` that `append` would make even then.
 #[inline]
 pub(crate) fn drain_into<T>(items: &mut Vec<T>, to: &mut Vec<T>) {
     if !items.is_empty() {
@@ -30,15 +30,17 @@ pub struct Output {
     /// The write to make durable; hand back its [`Receipt`](crate::Receipt). A poll adds at most
     /// one; many may be in flight, and they must reach the disk in order.
     pub write: Option<Write>,
-    /// Messages to send now. They may be lost, repeated and reordered, but each of these costs
-    /// time.
+    /// Messages to send now. The network may lose, repeat and reorder them, which costs time but
+    /// is safe.
     pub messages: Vec<Envelope>,
     /// The snapshot that must replace the state machine's state before `committed` is applied. The
-    /// [`Write`](crate::Write::snapshot) with it is durable, so a state machine that keeps its state
-    /// on disk is never ahead of an empty log. Report [`Input::Applied`](crate::Input::Applied) when done.
+    /// [`Write`](crate::Write::snapshot) with it is durable, so a state machine that keeps its
+    /// state on disk is never ahead of an empty log. Report
+    /// [`Input::Applied`](crate::Input::Applied) when done.
     pub restore: Option<Snapshot>,
-    /// Committed entries to apply, in order, each at most once per boot of the node, without a gap
-    /// except where `restore` fills it. Report [`Input::Applied`](crate::Input::Applied) when done.
+    /// Committed entries to apply, in order, each at most once between two starts of the node. They
+    /// have no gap, except where `restore` fills it. Report
+    /// [`Input::Applied`](crate::Input::Applied) when done.
     pub committed: Committed,
     /// Reads whose index is known, or that failed.
     pub reads: Vec<ReadOutcome>,
@@ -55,8 +57,8 @@ pub struct Output {
     pub chunks: Vec<ChunkOrder>,
     /// Storage steps for a snapshot that this node receives, in order.
     pub incoming: Vec<Incoming>,
-    /// The new base of the log: the storage may drop the entries up to it at any time, and keeps
-    /// the base for [`Restored::base`](crate::Restored).
+    /// The new base of the log, the point after which it begins. The storage may drop the entries
+    /// up to it at any time, and must keep the base for [`Restored::base`](crate::Restored).
     pub compacted: Option<LogBase>,
     /// Events for logs, metrics and checkers.
     pub events: Vec<Event>,
@@ -155,7 +157,8 @@ pub enum Fate {
     Committed,
     /// Other entries were committed instead: no node ever applies these.
     Superseded,
-    /// This node cannot tell.
+    /// This node cannot tell, for example because a snapshot replaced that part of its log. The
+    /// entries may be committed, so a retry may apply a command twice.
     Unknown,
 }
 

@@ -1,8 +1,11 @@
 //! The writes of a node: a [`Write`] goes out, and its [`Receipt`] comes back once it is durable.
 //!
-//! A receipt can only be made by consuming its write, and it names the node's boot and the write's
-//! number, so it cannot be forged, used twice or carried over a restart. The node holds back
-//! everything that a write promises to others until it has the receipt.
+//! Raft requires a vote or an entry to be durable before a node tells others that it has it. So the
+//! node holds back such promises until it has the receipt.
+//!
+//! A receipt can only be made by consuming its write. It carries the write's number and the id of
+//! the node's *boot*, one run from start to stop. So it cannot be forged, used twice or carried
+//! over a restart.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -58,6 +61,7 @@ pub(crate) struct WriteId {
     /// The boot id of the node that handed out the write: its seed, new at every start. `None` for
     /// a write that no node handed out.
     pub(crate) boot_id: Option<u64>,
+    /// Counts the writes of that boot.
     pub(crate) number: u64,
     pub(crate) mark: LogMark,
 }
