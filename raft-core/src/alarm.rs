@@ -39,9 +39,9 @@ impl Alarm {
     /// start a node at this time.
     pub const ORIGIN: Instant = Instant::from_nanos(1 << 62);
 
-    /// The deadline of this timer. The deadlines rise in the order of the variants, and firing one
-    /// timer lets the earlier ones expire too. So the timers with greater consequences come later:
-    /// a heartbeat can be due without the leader losing its quorum.
+    /// The deadline of this timer. The deadlines rise in the order of the variants, so a step at
+    /// one of them finds the earlier ones expired too. A leader then acts only on the most urgent
+    /// of its timers. These rise in urgency from `Heartbeat` to `Quorum`, so that each can fire.
     #[must_use]
     pub const fn fires_at(self) -> Instant {
         Instant::from_nanos(Self::ORIGIN.as_nanos() + self as u64)

@@ -28,8 +28,8 @@ pub struct Envelope {
     pub to: NodeId,
     /// The sender's term, durable at the sender.
     pub term: Term,
-    /// The sender's disk epoch, which rises when its disk has lost entries. What the sender
-    /// acknowledged in an earlier epoch does not count.
+    /// The sender's disk epoch, which rises when it finds that its disk has lost entries. What the
+    /// sender acknowledged in an earlier epoch does not count.
     #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
     pub disk_epoch: DiskEpoch,
     /// The message.

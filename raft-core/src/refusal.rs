@@ -135,9 +135,9 @@ pub enum ChangeRefusal {
     /// The requested configuration is in effect already.
     NoChange,
     /// No majority of the new voters is ready, so after the change nothing could be committed until
-    /// one is. A voter is *ready* if it answers the leader, and lacks at most
-    /// [`Config::inflight_bytes_max`](crate::Config) of the log. Add the new nodes as learners
-    /// first, and let them catch up.
+    /// one is. A voter is *ready* if it answers the leader, has the configuration in effect, needs
+    /// no snapshot, and lacks at most [`Config::inflight_bytes_max`](crate::Config) of the
+    /// committed log. Add the new nodes as learners first, and let them catch up.
     WouldLoseQuorum {
         /// How many of the new voters are ready.
         ready: usize,

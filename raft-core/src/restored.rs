@@ -16,7 +16,7 @@ use crate::write::HardState;
 pub struct Restored {
     /// The *vote record*: the term and the vote that were stored last, or the default if none were.
     pub hard_state: HardState,
-    /// The disk epoch of the node, which rises each time that its disk loses entries.
+    /// The disk epoch of the node, which the storage raises when it finds that entries are lost.
     #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
     pub disk_epoch: DiskEpoch,
     /// The base of the log: the place just before `entries`, and the members as of there.

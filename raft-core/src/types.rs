@@ -71,8 +71,8 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// A number that rises when a node's disk loses entries that the node had acknowledged, as in the
-/// repair of a damaged log. What the node acknowledged in an earlier disk epoch does not count.
+/// A number that a node raises when it finds that its disk may have lost acknowledged entries, as
+/// in the repair of a damaged log. What it acknowledged in an earlier disk epoch does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename = "Incarnation"))]

@@ -17,7 +17,8 @@ impl Node {
     pub(super) fn on_message(&mut self, origin: Origin, envelope: Envelope) {
         let objection = self.precheck_message(origin, &envelope);
         // `origin` reports an entry that the sender knows to be committed. That stays true even if
-        // the message is dropped, so take the report, unless the message is misdirected or damaged.
+        // the message is dropped. So take the report, unless the message is misdirected or has an
+        // absurd term.
         if !matches!(objection, Some(Ignored::Misdirected | Ignored::AbsurdTerm)) {
             self.track_peer_commit(envelope.from, origin);
         }

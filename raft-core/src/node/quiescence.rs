@@ -71,7 +71,7 @@ impl Node {
         };
         let needs_nothing = |peer: &Progress| {
             let is_peer_down = is_down(peer.id);
-            // The leader has yet to tell this peer of its removal.
+            // The leader keeps sending to a removed peer for a while, and drops it at a heartbeat.
             if peer.departing.is_some() {
                 return false;
             }

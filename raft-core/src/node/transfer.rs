@@ -7,10 +7,11 @@
 //! waiting for a timeout. So the leader has no lease for the rest of the term.
 //!
 //! A leader that cannot stay, because it has lost its vote or its disk hangs, does not wait for a
-//! target to catch up. It sends TimeoutNow and steps down at once (`step_down_and_transfer`).
+//! target to catch up. It steps down at once, and sends TimeoutNow only if a successor is ready
+//! (`step_down_and_transfer`).
 //!
 //! A node is *loading* while its state machine lags far behind the log. As the leader it would keep
-//! every client waiting, so it is never the target of a transfer.
+//! every client waiting, so no transfer begins to a node that is known to be loading.
 
 use super::Node;
 use super::role::{Leader, LeadershipTransfer, Role};
@@ -52,12 +53,12 @@ impl Node {
     }
 
     /// Tells a leader how much the caller wants this peer as its successor. A higher number is
-    /// better, and 0 means that the peer is ineligible. It counts when the leader chooses a
+    /// better, and 0 means that the peer is unwanted. It counts when the leader chooses a
     /// successor itself:
     ///
     /// - Usually the leader takes, of the peers that are not loading their state, the one with the
     ///   longest log, and the highest preference among equal logs. Peers that have a preference
-    ///   above 0 and all committed entries come before all others.
+    ///   above 0 and all committed entries come first. If there are none, a peer with 0 can win.
     /// - A leader that hands over because it is loading its state takes the highest preference
     ///   whatever the log, because its target has time to catch up. It never takes a peer with 0.
     pub fn note_preference(&mut self, peer: NodeId, preference: u16) {
