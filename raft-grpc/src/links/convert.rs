@@ -409,10 +409,12 @@ impl TryFrom<wire::Membership> for Membership {
         .map_err(|_| Malformed::Membership)?;
         let cluster = if cluster.is_empty() { None } else { decode_directory_id(&cluster)? };
         let mut named = Vec::new();
-        for wire::MemberDirectory { node: id, directory: it } in directories {
-            named.extend(decode_directory_id(&it)?.map(|it| (id, it)));
+        for wire::MemberDirectory { node, directory } in directories {
+            let directory = decode_directory_id(&directory)?;
+            if let (Some(id), Some(directory)) = (NodeId::new(node), directory) {
+                named.push((id, directory));
+            }
         }
-        let named = named.into_iter().filter_map(|(id, it)| Some((NodeId::new(id)?, it)));
         Ok(members.named(cluster, named))
     }
 }

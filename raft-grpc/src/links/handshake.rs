@@ -181,7 +181,7 @@ impl LocalNode {
 
     fn hello_with(&self, to: NodeId, mut groups: Vec<wire::GroupMembers>) -> wire::Hello {
         // The members of group 0 have their own fields, as before there were several groups.
-        let first = groups.extract_if(.., |members| members.group == 0).next().unwrap_or_default();
+        let group_zero = groups.extract_if(.., |it| it.group == 0).next().unwrap_or_default();
         wire::Hello {
             protocol_version: NEWEST_VERSION,
             cluster: self.cluster.clone(),
@@ -189,12 +189,12 @@ impl LocalNode {
             to: to.get(),
             incarnation: directory_id_to_wire(self.directory_id),
             members: self.book.to_wire(),
-            membership: first.membership,
-            membership_index: first.membership_index,
+            membership: group_zero.membership,
+            membership_index: group_zero.membership_index,
             oldest_protocol_version: OLDEST_VERSION,
             groups,
             life: self.boot_id,
-            is_empty: first.is_empty,
+            is_empty: group_zero.is_empty,
         }
     }
 
@@ -228,7 +228,11 @@ impl LocalNode {
             groups.rotate_left(first);
         }
         // A learner's log may not have this node yet, so it admits this node only by the hello.
-        groups.sort_by_key(|it| (!it.membership.contains(to), it.membership.is_voter(to)));
+        groups.sort_by_key(|it| {
+            let is_outsider = !it.membership.contains(to);
+            let is_voter = it.membership.is_voter(to);
+            (is_outsider, is_voter)
+        });
         groups.into_iter().take(HELLO_GROUPS_MAX).map(Into::into).collect()
     }
 
@@ -247,8 +251,11 @@ impl LocalNode {
         let Security::Tls(rotation) = &self.security else { return Ok(()) };
         let needed = rotation.dns_name(decode_node_id(from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
-        let text = || format!("its certificate names {names}, not {needed}, which it claims to be");
-        names.contains(&needed).ok_or_else(|| RefusalReason::Certificate.with(text()))
+        if names.contains(&needed) {
+            return Ok(());
+        }
+        let text = format!("its certificate names {names}, not {needed}, which it claims to be");
+        Err(RefusalReason::Certificate.with(text))
     }
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
@@ -258,22 +265,22 @@ impl LocalNode {
         self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
         self.check_metadata(id, &hello.members)?;
-        let first = wire::GroupMembers {
+        let group_zero = wire::GroupMembers {
             group: 0,
             membership: hello.membership.clone(),
             membership_index: hello.membership_index,
             is_empty: hello.is_empty,
         };
-        let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
+        let groups = std::iter::once(group_zero).chain(hello.groups.iter().cloned());
         let peer = self.decode_peer(id, &hello.incarnation, hello.life, version, groups)?;
         if (id, hello.life) == (self.id, self.boot_id) {
             return Err(RefusalReason::Itself.with("it has called itself"));
         }
         self.peer_reports.note_caller(id, &hello.members);
         self.check_admission(&peer, Direction::Inbound)?;
-        let (session, is_first) = self.sessions.open(peer)?;
+        let (session, is_new_process) = self.sessions.open(peer)?;
         self.record_peer(&session.peer, hello.members.clone(), Direction::Inbound);
-        if is_first {
+        if is_new_process {
             // Streams in either direction may lead to its predecessor.
             self.changes.send_replace(());
         }
@@ -323,8 +330,8 @@ impl LocalNode {
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
         self.record_reports(id, &groups);
-        let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
-        let member_since = named.map(|it| it.index).max().unwrap_or_default();
+        let naming_logs = groups.iter().filter(|it| it.membership.directory(id) == directory);
+        let member_since = naming_logs.map(|it| it.index).max().unwrap_or_default();
         let process = PeerProcess { id, directory, boot_id, member_since };
         let hello = Arc::new(Hello { from: id, directory, groups });
         Ok(Peer {
@@ -348,35 +355,17 @@ impl LocalNode {
             return Err(RefusalReason::NotReady.with("no group runs on this node yet"));
         }
         let id = process.id;
-        let met = self.book.directory(id);
-        let verdict = match (self.is_host(), direction) {
-            (false, Direction::Inbound) => admission.admit_inbound(hello, met),
-            (false, Direction::Outbound) => admission.admit_outbound(hello, met),
-            (true, Direction::Inbound) => match admission.admit_to_any_group(hello, met) {
-                // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
-                // found it at its address, it needs the connection to be named.
-                Err(AdmissionError::NonMember)
-                    if met.is_some() && met == process.directory && admission.is_member(id) =>
-                {
-                    Ok(())
-                }
-                verdict => verdict,
-            },
-            (true, Direction::Outbound) => match admission.admit_to_any_group(hello, met) {
-                Err(AdmissionError::Unverified | AdmissionError::NonMember) => Ok(()),
-                verdict => verdict,
-            },
-        };
-        verdict.map_err(|why| {
-            let mut refusal = HandshakeRefusal::not_admitted(&why, id, process.member_since.0 > 0);
+        if let Err(why) = self.check_against_logs(&admission, hello, direction) {
+            let was_member = process.member_since.0 > 0;
+            let mut refusal = HandshakeRefusal::not_admitted(&why, id, was_member);
             // This stops a node that has bootstrapped a cluster in place of a member.
             if refusal.reason == RefusalReason::OtherCluster
                 && !admission.matches_identity(id, process.directory)
             {
                 refusal.reason = RefusalReason::OtherDirectory;
             }
-            refusal
-        })?;
+            return Err(refusal);
+        }
         // Row 12.
         if admission.is_former_member(hello) && self.book.operator_address(id).is_none() {
             return Err(RefusalReason::Other.with(format!(
@@ -387,12 +376,41 @@ impl LocalNode {
         self.sessions.check_node_id_conflict(process)
     }
 
+    fn check_against_logs(
+        &self,
+        admission: &Admission,
+        hello: &Hello,
+        direction: Direction,
+    ) -> Result<(), AdmissionError> {
+        let met = self.book.directory(hello.from);
+        if !self.is_host() {
+            return match direction {
+                Direction::Inbound => admission.admit_inbound(hello, met),
+                Direction::Outbound => admission.admit_outbound(hello, met),
+            };
+        }
+        let was_found_at_address = met.is_some() && met == hello.directory;
+        match (direction, admission.admit_to_any_group(hello, met)) {
+            // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
+            // found it at its address, it needs the connection to be named.
+            (Direction::Inbound, Err(AdmissionError::NonMember))
+                if was_found_at_address && admission.is_member(hello.from) =>
+            {
+                Ok(())
+            }
+            (Direction::Outbound, Err(AdmissionError::Unverified | AdmissionError::NonMember)) => {
+                Ok(())
+            }
+            (_, result) => result,
+        }
+    }
+
     /// Returns when a change of members has ended the admission of a peer, with the reason.
     pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> HandshakeRefusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
-            let verdict = self.check_admission(&peer, Direction::Inbound);
-            if verdict.is_err_and(|why| why.reason == RefusalReason::NonMember) {
+            let admitted = self.check_admission(&peer, Direction::Inbound);
+            if admitted.is_err_and(|why| why.reason == RefusalReason::NonMember) {
                 let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
             }
             if let Err(why) = self.check_admission(&peer, Direction::Inbound) {
@@ -401,14 +419,18 @@ impl LocalNode {
             // Only a handshake records the directory of a node that has become a member since.
             // On a host, only one of its own calls does.
             let id = peer.process.id;
-            let lacks = |it: &Membership| it.contains(id) && it.directory(id).is_none();
-            if (peer.was_called || !self.is_host())
-                && self.book.get(id).is_some_and(|it| it.directory.is_none())
-                && self.lock_admission().groups().any(|(_, members)| lacks(members))
-            {
-                return HandshakeRefusal::not_admitted(&AdmissionError::Unverified, id, false);
+            let handshake_records_directory = peer.was_called || !self.is_host();
+            if handshake_records_directory && self.is_member_without_directory(id) {
+                let was_member = false;
+                return HandshakeRefusal::not_admitted(&AdmissionError::Unverified, id, was_member);
             }
         }
+    }
+
+    fn is_member_without_directory(&self, id: NodeId) -> bool {
+        let lacks_directory = |it: &Membership| it.contains(id) && it.directory(id).is_none();
+        self.book.get(id).is_some_and(|it| it.directory.is_none())
+            && self.lock_admission().groups().any(|(_, members)| lacks_directory(members))
     }
 
     /// Records the addresses and the directory id of an accepted node. If it has this node as a
@@ -422,17 +444,17 @@ impl LocalNode {
         self.book.merge_hello(hello.from, members);
         let mut admission = self.lock_admission();
         // Row 11: that one group of a host admits a caller proves nothing to the others.
-        let is_met = !self.is_host() || matches!(direction, Direction::Outbound);
-        if is_met && admission.is_member(hello.from) {
+        let is_verified = !self.is_host() || matches!(direction, Direction::Outbound);
+        if is_verified && admission.is_member(hello.from) {
             self.book.record_directory(hello.from, hello.directory);
         }
         if self.is_host() {
             return; // Its groups find that out by inquiries.
         }
-        let adds = |it: &&GroupMembers| {
+        let has_this_node_as_learner = |it: &&GroupMembers| {
             it.membership.contains(self.id) && !it.membership.is_voter(self.id)
         };
-        for GroupMembers { group, .. } in hello.groups.iter().filter(adds) {
+        for GroupMembers { group, .. } in hello.groups.iter().filter(has_this_node_as_learner) {
             if admission.is_founder_of(*group) {
                 admission.mark_joined(*group);
                 self.lock_joining_groups().insert(*group, hello.from);
@@ -452,24 +474,29 @@ impl LocalNode {
     ) -> Result<Peer, HandshakeRefusal> {
         let welcome = welcome.ok_or_else(HandshakeRefusal::no_hello)?;
         let version = negotiate_version(0, welcome.protocol_version)?;
-        let this = decode_node_id(welcome.node, "Welcome.node")?;
-        check_target(meant, this)?;
-        self.check_metadata(this, &welcome.members)?;
+        let reached = decode_node_id(welcome.node, "Welcome.node")?;
+        check_target(meant, reached)?;
+        self.check_metadata(reached, &welcome.members)?;
         let groups = welcome.groups.into_iter();
-        let peer = self.decode_peer(this, &welcome.incarnation, welcome.life, version, groups)?;
+        let peer =
+            self.decode_peer(reached, &welcome.incarnation, welcome.life, version, groups)?;
         self.check_admission(&peer, Direction::Outbound)?;
         self.record_peer(&peer, welcome.members, Direction::Outbound);
-        let keepalive =
-            Some(Duration::from_millis(welcome.keepalive_ms)).filter(|it| !it.is_zero());
+        let keepalive = match welcome.keepalive_ms {
+            0 => None,
+            millis => Some(Duration::from_millis(millis)),
+        };
         Ok(Peer { keepalive, was_called: true, ..peer })
     }
 }
 
-fn check_target(meant: NodeId, this: NodeId) -> Result<(), HandshakeRefusal> {
-    let text = || {
-        format!("the address is that of {this}, not of {meant}; correct the caller's list of peers")
-    };
-    if meant == this { Ok(()) } else { Err(RefusalReason::Other.with(text())) }
+fn check_target(meant: NodeId, reached: NodeId) -> Result<(), HandshakeRefusal> {
+    if meant == reached {
+        return Ok(());
+    }
+    Err(RefusalReason::Other.with(format!(
+        "the address is that of {reached}, not of {meant}; correct the caller's list of peers"
+    )))
 }
 
 #[cfg(test)]

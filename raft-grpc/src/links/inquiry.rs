@@ -33,13 +33,18 @@ use answers::{Bound, bound_after_removal};
 pub(crate) use answers::{GroupState, HostAnswer, Presence, Witness};
 
 /// The answer of a host about one group.
-type GroupAnswer = (GroupState, Option<Bound>, Option<Membership>);
+struct GroupAnswer {
+    state: GroupState,
+    bound: Option<Bound>,
+    members: Option<Membership>,
+}
 
 /// The most groups in one request.
 const GROUPS_MAX: usize = 4096;
 
 /// The bounds of the exponential backoff between two requests to a host.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The inquiries of this node, and its answers to those of others.
 pub(crate) struct Inquiries {
@@ -75,7 +80,8 @@ impl OpenInquiry {
     /// must then answer again, which shows that they were there at the same time.
     fn insert(&mut self, host: NodeId, mut answer: HostAnswer, asked_at: Instant) -> bool {
         let is_present = |it: &HostAnswer| it.presence != Presence::Absent;
-        let arrives = is_present(&answer) && !self.answers.get(&host).is_some_and(is_present);
+        let was_present = self.answers.get(&host).is_some_and(is_present);
+        let arrives = is_present(&answer) && !was_present;
         if is_present(&answer) && asked_at < self.last_arrival {
             answer.presence = Presence::Unconfirmed;
         }
@@ -104,11 +110,15 @@ impl Inquiries {
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) -> Arc<Self> {
+        let (log, has_joined) = match log {
+            Some((log, has_joined)) => (Some(log), has_joined),
+            None => (None, false),
+        };
         Arc::new(Self {
             identity: Arc::clone(identity),
             groups: Arc::clone(groups),
-            has_joined: AtomicBool::new(log.as_ref().is_some_and(|it| it.1)),
-            log: Mutex::new(log.map(|it| it.0)),
+            has_joined: AtomicBool::new(has_joined),
+            log: Mutex::new(log),
             state: Mutex::default(),
             tasks: tasks.clone(),
             stop: stop.clone(),
@@ -138,8 +148,12 @@ impl Inquiries {
     pub(crate) fn begin(self: &Arc<Self>, group: GroupId, initial_members: Membership) -> Inquiry {
         let mut state = lock(&self.state);
         state.last_number += 1;
-        let (number, last_arrival) = (state.last_number, Instant::now());
-        let open = OpenInquiry { number, initial_members, answers: BTreeMap::new(), last_arrival };
+        let open = OpenInquiry {
+            number: state.last_number,
+            initial_members,
+            answers: BTreeMap::new(),
+            last_arrival: Instant::now(),
+        };
         state.open.insert(group, open);
         state.pollers.values().for_each(|poller| poller.notify_one());
         Inquiry { inquiries: Arc::clone(self), group }
@@ -159,7 +173,7 @@ impl Inquiries {
         if self.identity.is_host() && log.is_none() {
             return Err(Status::unavailable("the host was shut down"));
         }
-        let known = |&group: &u64| {
+        let answer_about = |&group: &u64| {
             let (state, membership) = self.own_state(GroupId(group), log.as_ref())?;
             let bound = membership.as_ref().and_then(|it| self.own_bound(GroupId(group), it));
             let (term, last) = bound.unwrap_or_default();
@@ -172,7 +186,7 @@ impl Inquiries {
                 last_index: last.index.0,
             })
         };
-        let groups = request.groups.iter().filter_map(known).collect();
+        let groups = request.groups.iter().filter_map(answer_about).collect();
         self.ask_back(caller, &request.groups);
         let met = self.identity.book.directory(caller);
         Ok(wire::InquiryReply {
@@ -195,12 +209,18 @@ impl Inquiries {
                 Some((WireState::Exists, admission.membership(group).cloned()))
             }
             // It waits to be added.
-            Some(_) => log?.was_deleted(group).then_some((WireState::Deleted, None)),
-            None => match log?.files_of(group) {
-                GroupFiles::Never => None,
-                GroupFiles::Deleted => Some((WireState::Deleted, None)),
-                _ => Some((WireState::Stopped, log?.members_of(group))),
+            Some(_) => match log {
+                Some(log) if log.was_deleted(group) => Some((WireState::Deleted, None)),
+                _ => None,
             },
+            None => {
+                let log = log?;
+                match log.files_of(group) {
+                    GroupFiles::Never => None,
+                    GroupFiles::Deleted => Some((WireState::Deleted, None)),
+                    _ => Some((WireState::Stopped, log.members_of(group))),
+                }
+            }
         }
     }
 
@@ -208,7 +228,7 @@ impl Inquiries {
     fn own_bound(&self, group: GroupId, members: &Membership) -> Option<Bound> {
         let raft = self.groups.endpoint(group)?.status.as_ref()?.unless_degraded()?;
         let is_committed = raft.membership == *members && raft.commit >= raft.membership_index;
-        is_committed.then_some((raft.term, raft.last))
+        if is_committed { Some((raft.term, raft.last)) } else { None }
     }
 
     /// For a host that has lost its promises in a group: waits until a majority confirms that the group
@@ -217,14 +237,14 @@ impl Inquiries {
     pub(crate) async fn confirm_removal(
         self: &Arc<Self>,
         group: GroupId,
-        own: Membership,
+        own_members: Membership,
     ) -> Bound {
-        let inquiry = self.begin(group, own);
+        let inquiry = self.begin(group, own_members);
         loop {
             if let Some(bound) = bound_after_removal(self.identity.id, &inquiry.answers()) {
                 return bound;
             }
-            tokio::time::sleep(PAUSES.0).await;
+            tokio::time::sleep(PAUSE_MIN).await;
         }
     }
 
@@ -233,13 +253,13 @@ impl Inquiries {
     pub(crate) async fn find_holders(
         self: &Arc<Self>,
         group: GroupId,
-        own: Membership,
+        own_members: Membership,
         timeout: Duration,
     ) -> BTreeMap<NodeId, Option<DirectoryId>> {
-        let inquiry = self.begin(group, own);
+        let inquiry = self.begin(group, own_members);
         let all_answered = async {
             while inquiry.answers().values().any(|it| it.state == GroupState::Pending) {
-                tokio::time::sleep(PAUSES.0).await;
+                tokio::time::sleep(PAUSE_MIN).await;
             }
         };
         let _ = tokio::time::timeout(timeout, all_answered).await;
@@ -250,55 +270,65 @@ impl Inquiries {
     /// A host that asks about a group is bootstrapping it, which may be news.
     fn ask_back(&self, caller: NodeId, groups: &[u64]) {
         let state = lock(&self.state);
-        let is_known = |it: &HostAnswer| {
-            let has_returned = it.is_participant && it.presence == Presence::Absent;
-            matches!(it.state, GroupState::Bootstrapping(_)) && !has_returned || it.is_replaced
+        let needs_new_answer = |open: &OpenInquiry| match open.answers.get(&caller) {
+            None => true,
+            Some(answer) if answer.is_replaced => false,
+            Some(answer) => {
+                let has_returned = answer.is_participant && answer.presence == Presence::Absent;
+                has_returned || !matches!(answer.state, GroupState::Bootstrapping(_))
+            }
         };
-        let mut open = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
-        if open.any(|it| !it.answers.get(&caller).is_some_and(is_known)) {
-            state.pollers.get(&caller).inspect(|poller| poller.notify_one());
+        let mut inquiries = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
+        if inquiries.any(needs_new_answer)
+            && let Some(poller) = state.pollers.get(&caller)
+        {
+            poller.notify_one();
         }
     }
 
     /// Asks one host about all open inquiries, again and again.
     async fn poll_host(self: Arc<Self>, host: NodeId, wake: Arc<Notify>) {
-        let (mut client, mut failures, mut pause) = (None, 0, PAUSES.0);
+        let mut client = None;
+        let mut failures = 0;
+        let mut pause = PAUSE_MIN;
         loop {
             let open: Vec<_> =
                 lock(&self.state).open.iter().map(|(&id, it)| (id, it.number)).collect();
             if open.is_empty() {
                 client = None;
                 wake.notified().await;
-                pause = PAUSES.0;
+                pause = PAUSE_MIN;
                 continue;
             }
             for groups in open.chunks(GROUPS_MAX) {
                 let asked_at = Instant::now();
                 let reply = self.ask(host, &mut client, failures, groups).await;
-                failures += usize::from(reply.is_err());
+                if reply.is_err() {
+                    failures += 1;
+                }
                 self.record(host, groups, asked_at, reply);
             }
-            tokio::time::sleep(PAUSES.0).await;
-            let is_woken = tokio::time::timeout(pause - PAUSES.0, wake.notified()).await.is_ok();
-            pause = if is_woken { PAUSES.0 } else { (pause * 2).min(PAUSES.1) };
+            tokio::time::sleep(PAUSE_MIN).await;
+            let is_woken = tokio::time::timeout(pause - PAUSE_MIN, wake.notified()).await.is_ok();
+            pause = if is_woken { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
         }
     }
 
     async fn ask(
         &self,
         host: NodeId,
-        kept: &mut Option<RaftClient<Channel>>,
+        kept_client: &mut Option<RaftClient<Channel>>,
         failures: usize,
         groups: &[(GroupId, u64)],
     ) -> Result<wire::InquiryReply, LinkError> {
-        let mut client = match kept.take() {
+        let mut client = match kept_client.take() {
             Some(client) => client,
             None => {
                 let identity = &self.identity;
                 let address = identity.address_of(host, failures);
                 let address = address.or_else(|| identity.peer_reports.callers().remove(&host));
-                connect_to(identity, host, &address.ok_or(LinkError::NoAddress)?, KEEPALIVE_TIMEOUT)
-                    .await?
+                let address = address.ok_or(LinkError::NoAddress)?;
+                connect_to(identity, host, &address, KEEPALIVE_TIMEOUT).await?
             }
         };
         let request = wire::InquiryRequest {
@@ -309,7 +339,7 @@ impl Inquiries {
         };
         let asking = async { Ok(client.inquire(request).await?) };
         let reply = with_handshake_timeout(&self.identity, host, asking).await?;
-        *kept = Some(client);
+        *kept_client = Some(client);
         Ok(reply.into_inner())
     }
 
@@ -320,33 +350,40 @@ impl Inquiries {
         asked_at: Instant,
         reply: Result<wire::InquiryReply, LinkError>,
     ) {
-        let (witness, mut states, unlisted) = match reply.map(|reply| self.decode(reply)) {
-            Ok(Some((witness, states))) => (Some(witness), states, GroupState::Never),
+        let (witness, mut listed, state_if_unlisted) = match reply.map(|reply| self.decode(reply)) {
+            Ok(Some((witness, listed))) => (Some(witness), listed, GroupState::Never),
             Ok(None) | Err(_) => (None, BTreeMap::new(), GroupState::Unreachable),
         };
         for &(group, number) in asked {
             let mut state = lock(&self.state);
-            let Some(open) = state.open.get_mut(&group).filter(|it| it.number == number) else {
-                continue;
+            let open = match state.open.get_mut(&group) {
+                Some(open) if open.number == number => open,
+                _ => continue,
             };
-            let (told, bound, members) =
-                states.remove(&group).unwrap_or_else(|| (unlisted.clone(), None, None));
+            let told = listed.remove(&group).unwrap_or_else(|| GroupAnswer {
+                state: state_if_unlisted.clone(),
+                bound: None,
+                members: None,
+            });
             let before = open.answers.get(&host);
-            // A failed call takes nothing back.
-            let kept = before
-                .filter(|_| told == GroupState::Unreachable)
-                .and_then(|it| it.members.clone());
-            let members = members.or(kept);
-            let answer =
-                before.cloned().unwrap_or_default().updated(told, witness, &open.initial_members);
-            let answer = HostAnswer { bound, members, ..answer };
-            if before != Some(&answer) {
-                if open.insert(host, answer, asked_at) {
-                    state.pollers.values().for_each(|poller| poller.notify_one());
-                }
-                drop(state);
-                self.groups.notify(group, Notice::Wake);
+            let members = if told.state == GroupState::Unreachable {
+                // A failed call takes nothing back.
+                before.and_then(|it| it.members.clone())
+            } else {
+                told.members
+            };
+            let answer = before.cloned().unwrap_or_default();
+            let answer = answer.updated(told.state, witness, &open.initial_members);
+            let answer = HostAnswer { bound: told.bound, members, ..answer };
+            if before == Some(&answer) {
+                continue;
             }
+            let has_arrived = open.insert(host, answer, asked_at);
+            if has_arrived {
+                state.pollers.values().for_each(|poller| poller.notify_one());
+            }
+            drop(state);
+            self.groups.notify(group, Notice::Wake);
         }
     }
 
@@ -356,27 +393,38 @@ impl Inquiries {
         reply: wire::InquiryReply,
     ) -> Option<(Witness, BTreeMap<GroupId, GroupAnswer>)> {
         let directory = |bytes: &[u8]| DirectoryId::new(decode_raw_directory_id(bytes).ok()?);
-        let (own, theirs) = (self.identity.directory_id(), directory(&reply.directory)?);
+        let met_caller = directory(&reply.caller_directory);
         let witness = Witness {
-            directory: theirs,
-            knows_predecessor: directory(&reply.caller_directory).is_some_and(|it| Some(it) != own),
+            directory: directory(&reply.directory)?,
+            knows_predecessor: met_caller.is_some() && met_caller != self.identity.directory_id(),
         };
-        let state = |told: wire::inquiry_reply::Group| {
-            let kind = told.state();
-            let members = told.membership.and_then(|it| Membership::try_from(it).ok());
-            let state = match kind {
-                WireState::Founding => GroupState::Bootstrapping(members.clone()?),
-                WireState::Exists => GroupState::Exists(members.clone()?),
-                WireState::Deleted => GroupState::Deleted,
-                // A state of a later release forbids a bootstrap too.
-                WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
-            };
-            let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
-            let bound = (told.term > 0).then_some((Term(told.term), last));
-            let members = members.filter(|_| kind != WireState::Founding);
-            Some((GroupId(told.group), (state, bound, members)))
+        let mut listed = BTreeMap::new();
+        for told in reply.groups {
+            listed.insert(GroupId(told.group), GroupAnswer::decode(told)?);
+        }
+        Some((witness, listed))
+    }
+}
+
+impl GroupAnswer {
+    fn decode(told: wire::inquiry_reply::Group) -> Option<Self> {
+        let kind = told.state();
+        let members = told.membership.and_then(|it| Membership::try_from(it).ok());
+        let state = match kind {
+            WireState::Founding => GroupState::Bootstrapping(members.clone()?),
+            WireState::Exists => GroupState::Exists(members.clone()?),
+            WireState::Deleted => GroupState::Deleted,
+            // A state of a later release forbids a bootstrap too.
+            WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
         };
-        Some((witness, reply.groups.into_iter().map(state).collect::<Option<_>>()?))
+        let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
+        let bound = match told.term {
+            0 => None,
+            term => Some((Term(term), last)),
+        };
+        let is_log_empty = kind == WireState::Founding;
+        let members = if is_log_empty { None } else { members };
+        Some(Self { state, bound, members })
     }
 }
 

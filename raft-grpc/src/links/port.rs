@@ -129,11 +129,11 @@ impl Call<http::Request<Body>> for PortServices {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let allowance = request.extensions().get::<Remote>().and_then(|it| it.allowance.clone());
-        let open = || allowance.clone().map(Allowance::open_request);
+        let count_as_open = || allowance.clone().map(Allowance::open_request);
         let until_stopped = |body| CancellableBody {
             body,
             stop: Box::pin(self.stop.clone().cancelled_owned()),
-            _open: open(),
+            _open: count_as_open(),
         };
         // "/package.Service/Method"
         let answer = match request.uri().path().split('/').nth(1) {
@@ -144,7 +144,7 @@ impl Call<http::Request<Body>> for PortServices {
             _ => self.raft.call(request),
         };
         // Only reflection reads from a stranger after its answer has begun.
-        let open = open();
+        let open = count_as_open();
         with_simulated_date(Box::pin(async move {
             let _open = open;
             answer.await

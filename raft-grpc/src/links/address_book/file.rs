@@ -28,7 +28,9 @@ impl AddressFile {
 
     pub(super) fn read(&self) -> io::Result<String> {
         let Some(disk) = &self.disk else { return fs::read_to_string(self.path()) };
-        let (file, mut bytes, mut buffer) = (disk.open(FILE)?, Vec::new(), [0; 4096]);
+        let file = disk.open(FILE)?;
+        let mut bytes = Vec::new();
+        let mut buffer = [0; 4096];
         while let count @ 1.. = file.read_at(&mut buffer, bytes.len() as u64)? {
             bytes.extend(&buffer[..count]);
         }

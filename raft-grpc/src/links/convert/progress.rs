@@ -12,7 +12,7 @@ pub(crate) fn progress_to_wire(group: u64, progress: PeerProgress) -> wire::fram
         index: progress.applied.index.0,
         term: progress.applied.term.0,
         timestamp: progress.timestamp.0,
-        unfit: progress.unfit.map_or(0, unfit_to_wire),
+        unfit: progress.unfit.map_or(wire::Unfit::Unspecified.into(), unfit_to_wire),
         priority: progress.priority.map(u32::from),
         snapshot_window_bytes: progress.snapshot_window_bytes,
     }

@@ -18,6 +18,8 @@ use crate::links::wire;
 const PEER_LINEAGES_MAX: usize = 1 << 18;
 const CALLERS_MAX: usize = 1024;
 
+const PREDECESSORS_MAX: usize = 4;
+
 #[derive(Debug, Default)]
 pub(crate) struct PeerReports {
     lineages: Mutex<BTreeMap<(GroupId, NodeId), PeerLineage>>,
@@ -43,9 +45,10 @@ impl PeerReports {
     }
 
     pub(crate) fn lineages(&self, group: GroupId) -> Vec<PeerLineage> {
-        let Some(first) = NodeId::new(1) else { return Vec::new() };
+        let Some(lowest_id) = NodeId::new(1) else { return Vec::new() };
         let lineages = lock(&self.lineages);
-        lineages.range((group, first)..).take_while(|it| it.0.0 == group).map(|it| *it.1).collect()
+        let of_group = lineages.range((group, lowest_id)..).take_while(|((id, _), _)| *id == group);
+        of_group.map(|(_, lineage)| *lineage).collect()
     }
 
     pub(crate) fn has_predecessor(&self, group: GroupId) -> bool {
@@ -57,12 +60,12 @@ impl PeerReports {
     }
 
     pub(super) fn note_caller(&self, id: NodeId, members: &[wire::Member]) {
-        let own =
+        let entry =
             members.iter().find(|it| it.node == id.get() && is_valid_contact(&it.address, ""));
+        let Some(entry) = entry else { return };
         let mut callers = lock(&self.callers);
-        if let Some(own) = own.filter(|_| callers.len() < CALLERS_MAX || callers.contains_key(&id))
-        {
-            callers.insert(id, own.address.clone());
+        if callers.len() < CALLERS_MAX || callers.contains_key(&id) {
+            callers.insert(id, entry.address.clone());
         }
     }
 }
@@ -70,34 +73,52 @@ impl PeerReports {
 impl LocalNode {
     /// Notes what a peer says of its logs. That replaces what it has said of them before.
     pub(super) fn record_reports(&self, by: NodeId, logs: &[GroupMembers]) {
-        let own = self.directory_id();
-        let predecessor =
-            |log: &GroupMembers| log.membership.directory(self.id).filter(|it| Some(*it) != own);
-        // A few are enough, and each costs a hash for every log.
-        let predecessors = BTreeSet::from_iter(logs.iter().filter_map(predecessor));
-        let lineage = |log: &GroupMembers| {
-            let cluster = log.cluster.or(log.membership.cluster())?;
-            // A group that has moved away still has the id that its first leader gave it.
-            let has_bootstrapped =
-                |it: &DirectoryId| cluster_id_of(it.get(), log.group) == Some(cluster);
-            let has_predecessor =
-                predecessor(log).is_some() || predecessors.iter().take(4).any(has_bootstrapped);
-            let is_listed = log.cluster.is_some()
-                && log.membership.contains(self.id)
-                && log.membership.directory(self.id).is_none();
-            (has_predecessor || is_listed).then_some(PeerLineage { by, cluster, has_predecessor })
-        };
+        if by == self.id {
+            return;
+        }
+        let predecessors =
+            BTreeSet::from_iter(logs.iter().filter_map(|log| self.predecessor_in(log)));
         let mut lineages = lock(&self.peer_reports.lineages);
         let groups = self.peer_reports.groups.get().and_then(Weak::upgrade);
-        for log in logs.iter().filter(|_| by != self.id) {
+        for log in logs {
             let before = lineages.remove(&(log.group, by));
-            let Some(new) = lineage(log).filter(|_| lineages.len() < PEER_LINEAGES_MAX) else {
+            let Some(lineage) = self.reported_lineage(by, log, &predecessors) else { continue };
+            if lineages.len() >= PEER_LINEAGES_MAX {
                 continue;
-            };
-            lineages.insert((log.group, by), new);
-            if before != Some(new) {
-                groups.iter().for_each(|it| it.notify(log.group, Notice::Wake));
             }
+            lineages.insert((log.group, by), lineage);
+            if before != Some(lineage)
+                && let Some(groups) = &groups
+            {
+                groups.notify(log.group, Notice::Wake);
+            }
+        }
+    }
+
+    fn predecessor_in(&self, log: &GroupMembers) -> Option<DirectoryId> {
+        let named = log.membership.directory(self.id);
+        if named == self.directory_id() { None } else { named }
+    }
+
+    fn reported_lineage(
+        &self,
+        by: NodeId,
+        log: &GroupMembers,
+        predecessors: &BTreeSet<DirectoryId>,
+    ) -> Option<PeerLineage> {
+        let cluster = log.cluster.or(log.membership.cluster())?;
+        // A group that has moved away still has the id that its first leader gave it.
+        let has_bootstrapped =
+            |it: &DirectoryId| cluster_id_of(it.get(), log.group) == Some(cluster);
+        let has_predecessor = self.predecessor_in(log).is_some()
+            || predecessors.iter().take(PREDECESSORS_MAX).any(has_bootstrapped);
+        let is_listed = log.cluster.is_some()
+            && log.membership.contains(self.id)
+            && log.membership.directory(self.id).is_none();
+        if has_predecessor || is_listed {
+            Some(PeerLineage { by, cluster, has_predecessor })
+        } else {
+            None
         }
     }
 }

@@ -126,20 +126,20 @@ impl HandshakeRefusal {
 
     /// Extracts the refusal from a gRPC status, if it is one.
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
-        let (text, metadata) = (status.message().strip_prefix(REFUSED)?, status.metadata());
+        let text = status.message().strip_prefix(REFUSED)?;
+        let metadata = status.metadata();
         // A release that names no reason is not supported beside this one, and may have a cluster.
         let Some(sent) = metadata.get(REASON) else {
             return Some(RefusalReason::Version.with(text));
         };
         let known = ON_WIRE.iter().find(|(_, name)| sent == name);
-        let reason = match known.map_or(RefusalReason::Other, |it| it.0) {
-            it if !it.is_other_directory() && metadata.contains_key(OTHER_DIRECTORY) => {
-                RefusalReason::OtherDirectory
-            }
-            it if !it.aborts_bootstrap() && metadata.contains_key(ABORTS_BOOTSTRAP) => {
-                RefusalReason::MustJoin
-            }
-            it => it,
+        let named = known.map_or(RefusalReason::Other, |&(reason, _)| reason);
+        let reason = if metadata.contains_key(OTHER_DIRECTORY) && !named.is_other_directory() {
+            RefusalReason::OtherDirectory
+        } else if metadata.contains_key(ABORTS_BOOTSTRAP) && !named.aborts_bootstrap() {
+            RefusalReason::MustJoin
+        } else {
+            named
         };
         Some(reason.with(text))
     }
@@ -165,7 +165,8 @@ impl From<&HandshakeRefusal> for Status {
         let mut status = Self::new(code, format!("{REFUSED}{text}"));
         let mut set =
             |key, value| status.metadata_mut().insert(key, MetadataValue::from_static(value));
-        set(REASON, ON_WIRE.iter().find(|it| it.0 == reason).map_or("other", |it| it.1));
+        let known = ON_WIRE.iter().find(|(listed, _)| *listed == reason);
+        set(REASON, known.map_or("other", |&(_, name)| name));
         if reason.aborts_bootstrap() {
             set(ABORTS_BOOTSTRAP, "yes");
         }

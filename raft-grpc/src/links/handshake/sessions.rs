@@ -17,7 +17,19 @@ use super::{HandshakeRefusal, Peer, RefusalReason};
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     /// The process with each id, and a token that lives as long as any of its streams.
-    connected: Mutex<BTreeMap<NodeId, (PeerProcess, Weak<AtomicU64>)>>,
+    connected: Mutex<BTreeMap<NodeId, ConnectedProcess>>,
+}
+
+#[derive(Debug)]
+struct ConnectedProcess {
+    process: PeerProcess,
+    token: Weak<AtomicU64>,
+}
+
+impl ConnectedProcess {
+    fn has_open_stream(&self) -> bool {
+        self.token.strong_count() > 0
+    }
 }
 
 /// A process of another node.
@@ -68,22 +80,30 @@ impl PeerProcess {
 impl Sessions {
     /// Registers a new stream, and returns whether it is the first of its process.
     pub(crate) fn open(&self, peer: Peer) -> Result<(PeerSession, bool), HandshakeRefusal> {
-        let (mut connected, process) = (lock(&self.connected), peer.process);
-        connected.retain(|_, (_, token)| token.strong_count() > 0);
-        let known = connected.get(&process.id);
-        known.map_or(Ok(()), |(known, _)| known.check_replaceable_by(&process))?;
-        let shared = known.filter(|it| it.0.is_same(&process)).and_then(|it| it.1.upgrade());
-        let (is_first, token) = (shared.is_none(), shared.unwrap_or_default());
-        connected.insert(process.id, (process, Arc::downgrade(&token)));
+        let process = peer.process;
+        let mut connected = lock(&self.connected);
+        connected.retain(|_, it| it.has_open_stream());
+        let existing_token = match connected.get(&process.id) {
+            Some(known) if known.process.is_same(&process) => known.token.upgrade(),
+            Some(known) => {
+                known.process.check_replaceable_by(&process)?;
+                None
+            }
+            None => None,
+        };
+        let is_first = existing_token.is_none();
+        let token = existing_token.unwrap_or_default();
+        connected.insert(process.id, ConnectedProcess { process, token: Arc::downgrade(&token) });
         Ok((PeerSession { token, peer }, is_first))
     }
 
     /// Lets another process take the place of one whose [keepalives](Session::begin_keepalives) have
     /// ended, although some of its streams are open. Does nothing if a later stream has them.
     pub(crate) fn evict(&self, silent: &PeerSession, stream: u64) {
-        let is_its = |token: &Weak<AtomicU64>| token.as_ptr() == Arc::as_ptr(&silent.token);
-        if silent.token.load(Ordering::Relaxed) == stream {
-            lock(&self.connected).retain(|_, (_, token)| !is_its(token));
+        let latest_stream = silent.token.load(Ordering::Relaxed);
+        if stream == latest_stream {
+            let silent_token = Arc::as_ptr(&silent.token);
+            lock(&self.connected).retain(|_, it| it.token.as_ptr() != silent_token);
         }
     }
 
@@ -92,11 +112,17 @@ impl Sessions {
         &self,
         other: &PeerProcess,
     ) -> Result<(), HandshakeRefusal> {
-        self.get(other.id).map_or(Ok(()), |known| known.check_replaceable_by(other))
+        match self.get(other.id) {
+            Some(known) => known.check_replaceable_by(other),
+            None => Ok(()),
+        }
     }
 
     /// The process that is connected with this node id.
     pub(crate) fn get(&self, id: NodeId) -> Option<PeerProcess> {
-        lock(&self.connected).get(&id).filter(|it| it.1.strong_count() > 0).map(|it| it.0)
+        match lock(&self.connected).get(&id) {
+            Some(known) if known.has_open_stream() => Some(known.process),
+            _ => None,
+        }
     }
 }

@@ -66,32 +66,36 @@ impl HostAnswer {
         initial_members: &Membership,
     ) -> Self {
         use GroupState::{Bootstrapping, Deleted, Exists, Never, Pending, Stopped, Unreachable};
-        let both = self.witness.zip(witness);
-        let is_replaced = self.is_replaced || both.is_some_and(|(a, b)| a.directory != b.directory);
-        let is_participant = !is_replaced
-            && match &told {
-                Bootstrapping(theirs) => theirs.voters() == initial_members.voters(),
-                Never | Deleted => false,
-                _ => self.is_participant,
-            };
+        let (witness, has_new_directory) = match (self.witness, witness) {
+            (Some(before), Some(latest)) => {
+                let knows_predecessor = before.knows_predecessor || latest.knows_predecessor;
+                (
+                    Some(Witness { knows_predecessor, ..latest }),
+                    before.directory != latest.directory,
+                )
+            }
+            (before, None) => (before, false),
+            (None, latest) => (latest, false),
+        };
+        let is_replaced = self.is_replaced || has_new_directory;
+        let is_participant = match &told {
+            _ if is_replaced => false,
+            Bootstrapping(theirs) => theirs.voters() == initial_members.voters(),
+            Never | Deleted => false,
+            Pending | Unreachable | Exists(_) | Stopped => self.is_participant,
+        };
         let presence = match told {
             Bootstrapping(_) | Exists(_) if is_participant => Presence::Confirmed,
             _ => Presence::Absent,
         };
-        let is_kept = match (&self.state, &told) {
+        let keeps_old_state = match (&self.state, &told) {
             (Pending, _) | (_, Exists(_)) => false,
             (Exists(_) | Deleted, _) | (_, Unreachable) => true,
             // The same directory has started a log that turns out to be empty.
             (Stopped, Bootstrapping(_) | Never) => is_replaced,
             _ => false,
         };
-        let witness = both.map_or(witness.or(self.witness), |(before, now)| {
-            Some(Witness {
-                knows_predecessor: before.knows_predecessor || now.knows_predecessor,
-                ..now
-            })
-        });
-        let state = if is_kept { self.state } else { told };
+        let state = if keeps_old_state { self.state } else { told };
         Self { state, witness, is_participant, presence, is_replaced, bound: None, members: None }
     }
 }
@@ -110,16 +114,33 @@ pub(super) fn bound_after_removal(
     if is_pending || BTreeSet::from_iter(clusters).len() > 1 {
         return None;
     }
-    answers.values().find_map(|answer| {
-        let GroupState::Exists(members) = &answer.state else { return None };
-        let bound_of = |id| {
-            let theirs = answers.get(&id).filter(|it| it.state == answer.state)?;
-            let is_member = members.directory(id) == Some(theirs.witness?.directory);
-            theirs.bound.filter(|_| is_member)
-        };
-        let is_removed = !members.contains(own) && members.is_quorum(|id| bound_of(id).is_some());
-        let highest =
-            members.nodes().filter_map(bound_of).reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)));
-        highest.filter(|_| is_removed)
-    })
+    for answer in answers.values() {
+        if let GroupState::Exists(members) = &answer.state
+            && !members.contains(own)
+        {
+            let bound_of = |id| confirmed_bound(id, members, answers);
+            if members.is_quorum(|id| bound_of(id).is_some())
+                && let Some(bound) = members.nodes().filter_map(bound_of).reduce(highest)
+            {
+                return Some(bound);
+            }
+        }
+    }
+    None
+}
+
+fn confirmed_bound(
+    id: NodeId,
+    members: &Membership,
+    answers: &BTreeMap<NodeId, HostAnswer>,
+) -> Option<Bound> {
+    let answer = answers.get(&id)?;
+    let has_same_members = matches!(&answer.state, GroupState::Exists(theirs) if theirs == members);
+    let is_that_member =
+        answer.witness.is_some_and(|it| members.directory(id) == Some(it.directory));
+    if has_same_members && is_that_member { answer.bound } else { None }
+}
+
+fn highest((term, last): Bound, (other_term, other_last): Bound) -> Bound {
+    (term.max(other_term), last.max(other_last))
 }
