@@ -2,6 +2,9 @@
 //! checks every field, and never panics: the size of a frame was limited before it was decoded.
 //!
 //! Only the format is checked here. raft-core checks whether a message makes sense.
+//!
+//! Some things have another name on the wire: a disk epoch is an `incarnation`, a boot id is a
+//! `life`, and a `RequestId` is a `QuestionId`.
 
 mod admin_messages;
 mod answer;
@@ -157,6 +160,8 @@ impl TryFrom<wire::envelope::Message> for Message {
             Wire::AppendEntries(append) => {
                 let entries = append.entries.into_iter().map(TryInto::try_into);
                 let mut entries: Vec<Entry> = entries.collect::<Result<_, _>>()?;
+                // Each command is a slice of the received frame, and would keep the whole frame in
+                // memory. So copy the commands out.
                 pack_commands(&mut entries, |entry| match &mut entry.payload {
                     Payload::Command(command) => Some(command),
                     Payload::Noop | Payload::Membership(_) => None,
@@ -358,7 +363,8 @@ impl From<GroupMembers> for wire::GroupMembers {
     fn from(members: GroupMembers) -> Self {
         let GroupMembers { group, membership, index, cluster, is_empty } = members;
         let mut membership = wire::Membership::from(membership);
-        // Only a committed name identifies a cluster.
+        // The membership may have a cluster id that will never be committed. Send the committed id
+        // instead, or none.
         membership.cluster = cluster.map_or_default(|it| directory_id_to_wire(it.get()));
         let membership = Some(membership);
         Self { group: group.0, membership, membership_index: index.0, is_empty }
@@ -431,7 +437,7 @@ pub(crate) fn directory_id_to_wire(directory_id: u128) -> Bytes {
     Bytes::copy_from_slice(&directory_id.to_be_bytes())
 }
 
-/// Decodes the id of a member's data directory.
+/// Decodes a directory id or a cluster id, which have the same type. Zero stands for none.
 fn decode_directory_id(bytes: &[u8]) -> Result<Option<DirectoryId>, Malformed> {
     decode_raw_directory_id(bytes).map(DirectoryId::new)
 }

@@ -1,7 +1,16 @@
-//! The handshake on every stream: both nodes check each other's identity. A non-member is refused
-//! before anything that it sends can change any state.
+//! The handshake on every stream: the caller sends a `Hello`, the callee replies with a `Welcome`,
+//! and each node checks the other's identity. A non-member is refused before it can send a Raft
+//! message.
 //!
-//! The rows that the comments cite are those of the table in raft-core's `admission.rs`.
+//! A node id does not prove that a peer is a member: the peer may have lost its disk, or belong to
+//! another cluster. So both messages also carry the sender's *directory*, which is the random id of
+//! its data directory, and the members in the sender's logs. A log *names* a directory if its
+//! membership records that directory for a member.
+//!
+//! A *host* is a node that runs many Raft groups over shared connections. Any other node runs a
+//! single group.
+//!
+//! The rules of admission are a table in raft-core's `admission.rs`. The comments cite its rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,7 +52,8 @@ const GOAWAY: Duration = Duration::from_secs(1);
 /// answer of a slower look-up.
 const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// The most groups in a handshake. The peer learns of the others with their first messages.
+/// The most groups in a handshake. The peer learns of each further group with the first message of
+/// that group.
 const HELLO_GROUPS_MAX: usize = 4096;
 
 /// The identity of this node, and what it knows about the other nodes.
@@ -63,9 +73,11 @@ pub(crate) struct LocalNode {
     pub(crate) security: Security,
     /// If this node is a host of many groups: how often it tells other hosts that it is alive.
     pub(crate) keepalive: Option<Duration>,
-    /// See [`NodeConfig::incompatible_metadata`](crate::NodeConfig::incompatible_metadata).
+    /// A peer is refused if its metadata has one of these words. See
+    /// [`NodeConfig::incompatible_metadata`](crate::NodeConfig::incompatible_metadata).
     incompatible_metadata: Vec<String>,
-    /// Whether it would begin a cluster on an empty directory, without asking any other node.
+    /// Whether this node would bootstrap a cluster on an empty directory, without asking any other
+    /// node.
     pub(crate) bootstraps_alone: bool,
     /// The processes that are connected.
     pub(crate) sessions: Sessions,
@@ -73,8 +85,10 @@ pub(crate) struct LocalNode {
     admission: Mutex<members::Versioned<Admission>>,
     /// Wakes the open streams when that decision may have changed.
     changes: watch::Sender<()>,
-    /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
+    /// The groups that this node was started to bootstrap, but that turned out to exist with this
+    /// node as a learner. Each comes with the peer that has reported this.
     added_by: Mutex<BTreeMap<GroupId, NodeId>>,
+    /// What peers have said about their logs and addresses, even if they were refused.
     pub(crate) peer_reports: PeerReports,
 }
 
@@ -85,8 +99,9 @@ pub(crate) struct Peer {
     pub(crate) hello: Arc<Hello>,
     /// The version of the protocol on this stream.
     pub(crate) version: u32,
-    /// From its `Welcome`, if it is a host that sends keepalives.
+    /// The interval of the peer's keepalives, from its `Welcome`. Only a host sends keepalives.
     pub(crate) keepalive: Option<Duration>,
+    /// Signals that the peer's admission has to be checked again.
     changes: watch::Receiver<()>,
     /// Whether this node has opened the connection.
     was_called: bool,
@@ -120,7 +135,8 @@ impl LocalNode {
         Self { bootstraps_alone, ..self }
     }
 
-    /// Checks that this node may be in a cluster with these voters.
+    /// Checks that this node may be in a cluster with these voters. A node that bootstraps alone
+    /// would begin a second cluster if it lost its disk.
     pub(crate) fn check_voters(&self, members: &Membership) -> Result<(), OnlyInitialMember> {
         if !self.bootstraps_alone {
             return Ok(());
@@ -180,7 +196,8 @@ impl LocalNode {
     }
 
     fn hello_with(&self, to: NodeId, mut groups: Vec<wire::GroupMembers>) -> wire::Hello {
-        // The members of group 0 have their own fields, as before there were several groups.
+        // The members of group 0 have their own fields in a `Hello`. On the wire, the directory is
+        // called `incarnation`, and the boot id `life`.
         let group_zero = groups.extract_if(.., |it| it.group == 0).next().unwrap_or_default();
         wire::Hello {
             protocol_version: NEWEST_VERSION,
@@ -216,18 +233,24 @@ impl LocalNode {
             protocol_version: version,
             groups,
             life: self.boot_id,
+            // 0 means that this node sends no keepalives, so a real interval is at least 1.
             keepalive_ms: self.keepalive.map_or(0, |it| it.as_millis().max(1) as u64),
         }
     }
 
+    /// The members of the groups on this node, for a handshake with the peer `to`.
     fn groups_to_wire(&self, to: NodeId) -> Vec<wire::GroupMembers> {
         let mut groups = self.lock_admission().hello(self.directory_id()).groups;
-        // Whatever does not fit comes with a later attempt.
+        // Start at a random group, so that a group that does not fit can come with a later
+        // handshake.
         if groups.len() > HELLO_GROUPS_MAX {
             let first = random() as usize % groups.len();
             groups.rotate_left(first);
         }
-        // A learner's log may not have this node yet, so it admits this node only by the hello.
+
+        // The groups in which the peer is a learner come first, then those in which it is a voter.
+        // A learner's log may not have this node yet, so the learner can admit this node only by
+        // what the handshake says.
         groups.sort_by_key(|it| {
             let is_outsider = !it.membership.contains(to);
             let is_voter = it.membership.is_voter(to);
@@ -265,6 +288,7 @@ impl LocalNode {
         self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
         self.check_metadata(id, &hello.members)?;
+
         let group_zero = wire::GroupMembers {
             group: 0,
             membership: hello.membership.clone(),
@@ -276,12 +300,14 @@ impl LocalNode {
         if (id, hello.life) == (self.id, self.boot_id) {
             return Err(RefusalReason::Itself.with("it has called itself"));
         }
+
         self.peer_reports.note_caller(id, &hello.members);
         self.check_admission(&peer, Direction::Inbound)?;
         let (session, is_new_process) = self.sessions.open(peer)?;
         self.record_peer(&session.peer, hello.members.clone(), Direction::Inbound);
         if is_new_process {
-            // Streams in either direction may lead to its predecessor.
+            // Open streams in either direction may still lead to an earlier process with this node
+            // id. Have them checked again.
             self.changes.send_replace(());
         }
         Ok(session)
@@ -299,7 +325,8 @@ impl LocalNode {
         check_target(decode_node_id(to, "Hello.to")?, self.id)
     }
 
-    /// Only what the peer says about itself counts: its word on other members may be outdated.
+    /// Refuses a peer whose metadata shows an incompatible release. Only the peer's own entry in
+    /// `members` counts, because its entries for other nodes may be outdated.
     fn check_metadata(
         &self,
         peer: NodeId,
@@ -316,7 +343,8 @@ impl LocalNode {
         )))
     }
 
-    /// Converts what the other node said about itself.
+    /// Converts what the other node said about itself. Also records its reports about its logs,
+    /// which count even if the node is refused afterwards.
     fn decode_peer(
         &self,
         id: NodeId,
@@ -330,6 +358,8 @@ impl LocalNode {
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
         self.record_reports(id, &groups);
+
+        // The index is 0 if no log of the peer names its directory.
         let naming_logs = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = naming_logs.map(|it| it.index).max().unwrap_or_default();
         let process = PeerProcess { id, directory, boot_id, member_since };
@@ -354,11 +384,14 @@ impl LocalNode {
         if admission.groups().next().is_none() {
             return Err(RefusalReason::NotReady.with("no group runs on this node yet"));
         }
+
         let id = process.id;
         if let Err(why) = self.check_against_logs(&admission, hello, direction) {
             let was_member = process.member_since.0 > 0;
             let mut refusal = HandshakeRefusal::not_admitted(&why, id, was_member);
-            // This stops a node that has bootstrapped a cluster in place of a member.
+            // The peer has a member's id, but another directory and another cluster: it has
+            // bootstrapped that cluster in place of the member. The reason `OtherDirectory` makes
+            // it stop.
             if refusal.reason == RefusalReason::OtherCluster
                 && !admission.matches_identity(id, process.directory)
             {
@@ -366,7 +399,10 @@ impl LocalNode {
             }
             return Err(refusal);
         }
-        // Row 12.
+
+        // Row 12: a learner with this id is being added, but the peer's log is from before that. So
+        // the peer may be a removed node whose id was given to a new one. Only an operator can
+        // tell, by giving the learner's address to this node.
         if admission.is_former_member(hello) && self.book.operator_address(id).is_none() {
             return Err(RefusalReason::Other.with(format!(
                 "{id} is being added, and this one has an older log: stop it if it was removed; if \
@@ -376,12 +412,14 @@ impl LocalNode {
         self.sessions.check_node_id_conflict(process)
     }
 
+    /// Asks raft-core whether the members in the logs of this node admit the sender of `hello`.
     fn check_against_logs(
         &self,
         admission: &Admission,
         hello: &Hello,
         direction: Direction,
     ) -> Result<(), AdmissionError> {
+        // The directory that the peer had when this node last met it in a handshake.
         let met = self.book.directory(hello.from);
         if !self.is_host() {
             return match direction {
@@ -389,15 +427,21 @@ impl LocalNode {
                 Direction::Outbound => admission.admit_outbound(hello, met),
             };
         }
+
+        // A host keeps a connection that any of its groups admits. Each group then checks the
+        // peer's messages for itself (see `updates.rs`).
         let was_found_at_address = met.is_some() && met == hello.directory;
         match (direction, admission.admit_to_any_group(hello, met)) {
-            // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
-            // found it at its address, it needs the connection to be named.
+            // Row 2 refuses a voter that was restored from the wrong backup, has deleted that
+            // group, and wants to join. But the log can name its directory only while it is
+            // connected. So it is admitted once this host has found it at its address.
             (Direction::Inbound, Err(AdmissionError::NonMember))
                 if was_found_at_address && admission.is_member(hello.from) =>
             {
                 Ok(())
             }
+            // This call has found the peer at its address, which verifies it. A non-member passes
+            // because this host's own request may just have removed it.
             (Direction::Outbound, Err(AdmissionError::Unverified | AdmissionError::NonMember)) => {
                 Ok(())
             }
@@ -405,19 +449,23 @@ impl LocalNode {
         }
     }
 
-    /// Returns when a change of members has ended the admission of a peer, with the reason.
+    /// Returns when the stream with an admitted peer must end, with the reason. The peer is checked
+    /// again whenever the members or the connected processes change.
     pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> HandshakeRefusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
             let admitted = self.check_admission(&peer, Direction::Inbound);
             if admitted.is_err_and(|why| why.reason == RefusalReason::NonMember) {
+                // The peer was removed. Give its last messages time to arrive.
                 let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
             }
             if let Err(why) = self.check_admission(&peer, Direction::Inbound) {
                 return why;
             }
-            // Only a handshake records the directory of a node that has become a member since.
-            // On a host, only one of its own calls does.
+
+            // The peer may have become a member since the handshake. Only a handshake records a
+            // member's directory, so end the stream to get a new one. A host records directories
+            // only when it calls, so ending an inbound stream would not help there.
             let id = peer.process.id;
             let handshake_records_directory = peer.was_called || !self.is_host();
             if handshake_records_directory && self.is_member_without_directory(id) {
@@ -427,14 +475,18 @@ impl LocalNode {
         }
     }
 
+    /// Whether the node is a member of a group whose log does not name its directory, and has an
+    /// entry without a directory in the address book.
     fn is_member_without_directory(&self, id: NodeId) -> bool {
         let lacks_directory = |it: &Membership| it.contains(id) && it.directory(id).is_none();
         self.book.get(id).is_some_and(|it| it.directory.is_none())
             && self.lock_admission().groups().any(|(_, members)| lacks_directory(members))
     }
 
-    /// Records the addresses and the directory id of an accepted node. If it has this node as a
-    /// learner of a group that was to bootstrap here, marks that group as joined.
+    /// Records the addresses and the directory of an accepted peer.
+    ///
+    /// This node may have been started to bootstrap a group in which the peer has it as a learner.
+    /// That group exists already, so it is marked as joined.
     fn record_peer(
         &self,
         Peer { hello, .. }: &Peer,
@@ -443,13 +495,16 @@ impl LocalNode {
     ) {
         self.book.merge_hello(hello.from, members);
         let mut admission = self.lock_admission();
-        // Row 11: that one group of a host admits a caller proves nothing to the others.
+        // Row 11: a recorded directory verifies the peer for all groups. A host admits a caller if
+        // a single group does, which proves nothing to the other groups. So a host records a
+        // directory only when it has found the peer at its address.
         let is_verified = !self.is_host() || matches!(direction, Direction::Outbound);
         if is_verified && admission.is_member(hello.from) {
             self.book.record_directory(hello.from, hello.directory);
         }
+
         if self.is_host() {
-            return; // Its groups find that out by inquiries.
+            return; // A host learns by inquiries that a group exists (see `inquiry.rs`).
         }
         let has_this_node_as_learner = |it: &&GroupMembers| {
             it.membership.contains(self.id) && !it.membership.is_voter(self.id)
@@ -462,6 +517,7 @@ impl LocalNode {
         }
     }
 
+    /// The groups that `record_peer` has marked as joined, each with the peer that has reported it.
     pub(crate) fn lock_joining_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
         self.added_by.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -473,10 +529,12 @@ impl LocalNode {
         meant: NodeId,
     ) -> Result<Peer, HandshakeRefusal> {
         let welcome = welcome.ok_or_else(HandshakeRefusal::no_hello)?;
+        // A `Welcome` has a single version. The 0 stands for the missing lower end of a range.
         let version = negotiate_version(0, welcome.protocol_version)?;
         let reached = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, reached)?;
         self.check_metadata(reached, &welcome.members)?;
+
         let groups = welcome.groups.into_iter();
         let peer =
             self.decode_peer(reached, &welcome.incarnation, welcome.life, version, groups)?;
@@ -490,6 +548,7 @@ impl LocalNode {
     }
 }
 
+/// Checks that a call has reached the node for which it was meant.
 fn check_target(meant: NodeId, reached: NodeId) -> Result<(), HandshakeRefusal> {
     if meant == reached {
         return Ok(());

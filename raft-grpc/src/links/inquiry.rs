@@ -1,8 +1,13 @@
-//! Inquiries: before a group is bootstrapped, each initial member asks every host that it knows, or
-//! that has called it, about that group.
+//! Inquiries: a host asks other hosts what they have of a group. A *host* is a node that runs many
+//! groups.
 //!
-//! An initial member's own log exists before it asks. So of two hosts that would bootstrap the same
-//! group apart, at least one learns of the other.
+//! Before a group is bootstrapped, each initial member asks every host that it knows, or that has
+//! called it, so that no group is bootstrapped twice. An initial member creates its own log before
+//! it asks. So if two hosts would bootstrap the same group separately, at least one of them learns
+//! of the other. `driver/group_bootstrap/rule.rs` decides what follows from the answers.
+//!
+//! A *participant* is a host that has answered that it is bootstrapping the group with the same
+//! initial members. For each host, one task, its *poller*, keeps asking about all open inquiries.
 
 mod answers;
 
@@ -35,7 +40,9 @@ pub(crate) use answers::{GroupState, HostAnswer, Presence, Witness};
 /// The answer of a host about one group.
 struct GroupAnswer {
     state: GroupState,
+    /// The host's term and last entry, if it knows that its members are committed.
     bound: Option<Bound>,
+    /// The latest members in the host's log, if that log has entries.
     members: Option<Membership>,
 }
 
@@ -50,7 +57,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 pub(crate) struct Inquiries {
     identity: Arc<LocalNode>,
     groups: Arc<GroupEndpoints>,
-    /// The disk of a host, until it is closed.
+    /// The log that all groups of this host share. `None` after a shutdown, and on a node that is
+    /// no host.
     log: Mutex<Option<SharedLog>>,
     has_joined: AtomicBool,
     state: Mutex<InquiryState>,
@@ -61,23 +69,28 @@ pub(crate) struct Inquiries {
 #[derive(Default)]
 struct InquiryState {
     open: BTreeMap<GroupId, OpenInquiry>,
-    /// Makes the task that asks a host ask soon.
+    /// The hosts that have a poller. A notification makes the poller ask again soon.
     pollers: BTreeMap<NodeId, Arc<Notify>>,
+    /// The number of the inquiry that began last.
     last_number: u64,
 }
 
 struct OpenInquiry {
-    /// Tells the runs of a group apart: an answer counts only if it was asked for in this one.
+    /// Tells successive inquiries about one group apart. An answer counts only for the inquiry that
+    /// was open when the request was sent.
     number: u64,
     initial_members: Membership,
     answers: BTreeMap<NodeId, HostAnswer>,
-    /// When a participant has last answered that was absent before.
+    /// When a participant last *arrived*, which means that it answered after being absent.
     last_arrival: Instant,
 }
 
 impl OpenInquiry {
-    /// Stores an answer, and returns whether a participant has arrived with it. All participants
-    /// must then answer again, which shows that they were there at the same time.
+    /// Stores the answer to a request that was sent at `asked_at`. Returns whether the host is a
+    /// participant that has arrived with this answer.
+    ///
+    /// A bootstrap needs all participants to be present at the same time. So after each arrival,
+    /// every participant is unconfirmed until it has answered a later request.
     fn insert(&mut self, host: NodeId, mut answer: HostAnswer, asked_at: Instant) -> bool {
         let is_present = |it: &HostAnswer| it.presence != Presence::Absent;
         let was_present = self.answers.get(&host).is_some_and(is_present);
@@ -86,6 +99,7 @@ impl OpenInquiry {
             answer.presence = Presence::Unconfirmed;
         }
         self.answers.insert(host, answer);
+
         if arrives {
             self.last_arrival = Instant::now();
             for answer in self.answers.values_mut().filter(|it| is_present(it)) {
@@ -96,13 +110,14 @@ impl OpenInquiry {
     }
 }
 
-/// The inquiry about one group. It goes on until this is dropped.
+/// The inquiry about one group. The pollers keep asking about the group until this is dropped.
 pub(crate) struct Inquiry {
     inquiries: Arc<Inquiries>,
     group: GroupId,
 }
 
 impl Inquiries {
+    /// A host passes its `log`, together with the first value of `has_joined`.
     pub(crate) fn new(
         identity: &Arc<LocalNode>,
         groups: &Arc<GroupEndpoints>,
@@ -134,8 +149,9 @@ impl Inquiries {
         lock(&self.log).take()
     }
 
-    /// Whether any log of this directory has joined its group. It may then have replaced another
-    /// directory, which had groups that this one does not remember.
+    /// Whether any group in this data directory was joined rather than bootstrapped. If so, the
+    /// directory may be the replacement of a lost one, which had groups that this one does not
+    /// know.
     pub(crate) fn has_joined(&self) -> bool {
         self.has_joined.load(Ordering::Relaxed)
     }
@@ -144,7 +160,7 @@ impl Inquiries {
         self.has_joined.store(true, Ordering::Relaxed);
     }
 
-    /// Begins to ask about a group. Its log must exist.
+    /// Begins to ask about a group. The group's log on this host must exist already.
     pub(crate) fn begin(self: &Arc<Self>, group: GroupId, initial_members: Membership) -> Inquiry {
         let mut state = lock(&self.state);
         state.last_number += 1;
@@ -173,9 +189,11 @@ impl Inquiries {
         if self.identity.is_host() && log.is_none() {
             return Err(Status::unavailable("the host was shut down"));
         }
+
         let answer_about = |&group: &u64| {
             let (state, membership) = self.own_state(GroupId(group), log.as_ref())?;
             let bound = membership.as_ref().and_then(|it| self.own_bound(GroupId(group), it));
+            // On the wire, zeros stand for no bound.
             let (term, last) = bound.unwrap_or_default();
             Some(wire::inquiry_reply::Group {
                 group,
@@ -188,6 +206,9 @@ impl Inquiries {
         };
         let groups = request.groups.iter().filter_map(answer_about).collect();
         self.ask_back(caller, &request.groups);
+
+        // The caller's data directory, as this host last met it. The caller learns from it whether
+        // it has replaced another directory.
         let met = self.identity.book.directory(caller);
         Ok(wire::InquiryReply {
             directory: directory_id_to_wire(self.identity.directory_id),
@@ -197,6 +218,8 @@ impl Inquiries {
         })
     }
 
+    /// What this host has of a group, with the members in its log if there are any to report.
+    /// `None` if the host has nothing to report: the reply then leaves the group out.
     fn own_state(
         &self,
         group: GroupId,
@@ -204,15 +227,18 @@ impl Inquiries {
     ) -> Option<(WireState, Option<Membership>)> {
         let admission = self.identity.lock_admission();
         match admission.group_members(group) {
+            // The group runs with an empty log, and is to be bootstrapped.
             Some(it) if it.is_empty => Some((WireState::Founding, Some(it.membership))),
             Some(_) if admission.has_history(group) => {
                 Some((WireState::Exists, admission.membership(group).cloned()))
             }
-            // It waits to be added.
+            // The group runs with an empty log, and waits to be added to a cluster. Only the
+            // deletion of an earlier log is worth reporting.
             Some(_) => match log {
                 Some(log) if log.was_deleted(group) => Some((WireState::Deleted, None)),
                 _ => None,
             },
+            // The group does not run.
             None => {
                 let log = log?;
                 match log.files_of(group) {
@@ -224,16 +250,22 @@ impl Inquiries {
         }
     }
 
-    /// The term and the last entry, if these members are known to be committed, and no entries are lost.
+    /// This host's term and last entry in a running group. `None` unless `members` are the group's
+    /// present members and known to be committed. Also `None` while the log is degraded, which
+    /// means that it lacks entries that it once had.
     fn own_bound(&self, group: GroupId, members: &Membership) -> Option<Bound> {
         let raft = self.groups.endpoint(group)?.status.as_ref()?.unless_degraded()?;
         let is_committed = raft.membership == *members && raft.commit >= raft.membership_index;
         if is_committed { Some((raft.term, raft.last)) } else { None }
     }
 
-    /// For a host that has lost its promises in a group: waits until a majority confirms that the group
-    /// has removed it, and returns their highest term and last entry. These bound all promises that
-    /// still matter. Only a stale leader or candidate can count the host as a member, and it has neither.
+    /// Waits until a majority of a group confirms that the group has removed this host. Returns the
+    /// highest term and the highest last entry among the members that confirm it.
+    ///
+    /// This serves a host that has deleted its log of the group, and has lost the record of its
+    /// votes and acknowledgements there. After the removal, only a stale leader or candidate can
+    /// count this host as a member. The result is an upper bound for the votes and acknowledgements
+    /// that still matter.
     pub(crate) async fn confirm_removal(
         self: &Arc<Self>,
         group: GroupId,
@@ -248,8 +280,8 @@ impl Inquiries {
         }
     }
 
-    /// The other hosts that have entries of a group, each with the id of its cluster if its log names
-    /// one. Those that have not answered within the timeout are left out.
+    /// The other hosts that have entries of a group, each with the cluster id in its log, if there
+    /// is one. A host that has not answered within the timeout is left out.
     pub(crate) async fn find_holders(
         self: &Arc<Self>,
         group: GroupId,
@@ -267,17 +299,20 @@ impl Inquiries {
         answers.filter_map(|(host, it)| Some((host, it.members?.cluster()))).collect()
     }
 
-    /// A host that asks about a group is bootstrapping it, which may be news.
+    /// Wakes the poller for `caller`, if that host's answers so far may be outdated. A host that
+    /// asks about `groups` is probably bootstrapping them.
     fn ask_back(&self, caller: NodeId, groups: &[u64]) {
         let state = lock(&self.state);
         let needs_new_answer = |open: &OpenInquiry| match open.answers.get(&caller) {
             None => true,
+            // A host that has answered from two data directories cannot become a participant.
             Some(answer) if answer.is_replaced => false,
             Some(answer) => {
                 let has_returned = answer.is_participant && answer.presence == Presence::Absent;
                 has_returned || !matches!(answer.state, GroupState::Bootstrapping(_))
             }
         };
+
         let mut inquiries = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
         if inquiries.any(needs_new_answer)
             && let Some(poller) = state.pollers.get(&caller)
@@ -286,7 +321,7 @@ impl Inquiries {
         }
     }
 
-    /// Asks one host about all open inquiries, again and again.
+    /// The poller of one host: asks it about all open inquiries, again and again.
     async fn poll_host(self: Arc<Self>, host: NodeId, wake: Arc<Notify>) {
         let mut client = None;
         let mut failures = 0;
@@ -295,11 +330,13 @@ impl Inquiries {
             let open: Vec<_> =
                 lock(&self.state).open.iter().map(|(&id, it)| (id, it.number)).collect();
             if open.is_empty() {
+                // Close the connection until there is something to ask.
                 client = None;
                 wake.notified().await;
                 pause = PAUSE_MIN;
                 continue;
             }
+
             for groups in open.chunks(GROUPS_MAX) {
                 let asked_at = Instant::now();
                 let reply = self.ask(host, &mut client, failures, groups).await;
@@ -308,12 +345,17 @@ impl Inquiries {
                 }
                 self.record(host, groups, asked_at, reply);
             }
+
+            // A notification cuts the pause short, but never below `PAUSE_MIN`.
             tokio::time::sleep(PAUSE_MIN).await;
             let is_woken = tokio::time::timeout(pause - PAUSE_MIN, wake.notified()).await.is_ok();
             pause = if is_woken { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
         }
     }
 
+    /// Sends one request about `groups`, each of which comes with the number of its inquiry.
+    /// `kept_client` holds the connection between requests, and a failed request closes it. The
+    /// count of `failures` selects the address for a new connection.
     async fn ask(
         &self,
         host: NodeId,
@@ -331,6 +373,7 @@ impl Inquiries {
                 connect_to(identity, host, &address, KEEPALIVE_TIMEOUT).await?
             }
         };
+
         let request = wire::InquiryRequest {
             cluster: self.identity.cluster.clone(),
             from: self.identity.id.get(),
@@ -343,6 +386,8 @@ impl Inquiries {
         Ok(reply.into_inner())
     }
 
+    /// Stores a host's reply, or the failure of the request, in each inquiry that was `asked`
+    /// about. Wakes the groups whose answer has changed.
     fn record(
         &self,
         host: NodeId,
@@ -350,16 +395,21 @@ impl Inquiries {
         asked_at: Instant,
         reply: Result<wire::InquiryReply, LinkError>,
     ) {
+        // A reply leaves out the groups of which the host has nothing to report. A malformed reply
+        // counts as a failed request.
         let (witness, mut listed, state_if_unlisted) = match reply.map(|reply| self.decode(reply)) {
             Ok(Some((witness, listed))) => (Some(witness), listed, GroupState::Never),
             Ok(None) | Err(_) => (None, BTreeMap::new(), GroupState::Unreachable),
         };
+
         for &(group, number) in asked {
             let mut state = lock(&self.state);
             let open = match state.open.get_mut(&group) {
                 Some(open) if open.number == number => open,
+                // The inquiry has ended since the request was sent.
                 _ => continue,
             };
+
             let told = listed.remove(&group).unwrap_or_else(|| GroupAnswer {
                 state: state_if_unlisted.clone(),
                 bound: None,
@@ -367,7 +417,7 @@ impl Inquiries {
             });
             let before = open.answers.get(&host);
             let members = if told.state == GroupState::Unreachable {
-                // A failed call takes nothing back.
+                // A failed request does not erase the members that the host reported earlier.
                 before.and_then(|it| it.members.clone())
             } else {
                 told.members
@@ -378,8 +428,10 @@ impl Inquiries {
             if before == Some(&answer) {
                 continue;
             }
+
             let has_arrived = open.insert(host, answer, asked_at);
             if has_arrived {
+                // Every participant has to answer again.
                 state.pollers.values().for_each(|poller| poller.notify_one());
             }
             drop(state);
@@ -387,7 +439,8 @@ impl Inquiries {
         }
     }
 
-    /// `None` if the reply is malformed.
+    /// Splits a reply into what it says about the host itself, and its answer for each group that
+    /// it lists. `None` if the reply is malformed.
     fn decode(
         &self,
         reply: wire::InquiryReply,
@@ -407,6 +460,7 @@ impl Inquiries {
 }
 
 impl GroupAnswer {
+    /// `None` if the state needs members, and they are missing or malformed.
     fn decode(told: wire::inquiry_reply::Group) -> Option<Self> {
         let kind = told.state();
         let members = told.membership.and_then(|it| Membership::try_from(it).ok());
@@ -414,7 +468,7 @@ impl GroupAnswer {
             WireState::Founding => GroupState::Bootstrapping(members.clone()?),
             WireState::Exists => GroupState::Exists(members.clone()?),
             WireState::Deleted => GroupState::Deleted,
-            // A state of a later release forbids a bootstrap too.
+            // An unknown state comes from a later release. Like `Stopped`, it forbids a bootstrap.
             WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
         };
         let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
@@ -435,7 +489,8 @@ impl std::fmt::Debug for Inquiries {
 }
 
 impl Inquiry {
-    /// The answer of each other known host. Hosts that have become known are asked from now on.
+    /// The answer of every other host that this node knows, or that has called it. A host that has
+    /// not answered yet is `Pending`. Also starts a poller for each host that has none.
     pub(crate) fn answers(&self) -> BTreeMap<NodeId, HostAnswer> {
         let Inquiries { identity, state, tasks, stop, .. } = &*self.inquiries;
         let hosts =

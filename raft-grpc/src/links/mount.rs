@@ -97,6 +97,8 @@ where
         let extensions = request.extensions_mut();
         let address = extensions.get().and_then(TcpConnectInfo::remote_addr);
         let names = extensions.get().map(|PeerCertificate(names)| Arc::clone(names));
+        // Only this library's own listener sees the bytes of a connection arrive, so there is no
+        // flag for that here, and no limit on them.
         extensions.insert(Remote { address, names, has_read: None, allowance: None });
         with_simulated_date(server.call(request))
     }

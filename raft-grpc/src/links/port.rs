@@ -46,8 +46,9 @@ pub(crate) struct PortServices {
     stop: CancellationToken,
 }
 
-/// Creates the services. Health is `SERVING` until `draining`; on `stop` the streams of its
-/// watchers end.
+/// Creates the services. Health is `SERVING` until `draining` is cancelled, which means that the
+/// node refuses new requests. When `stop` is cancelled, the streams of the clients that watch the
+/// health end.
 pub(crate) async fn port_services(
     raft: PeerService,
     tasks: &TaskTracker,
@@ -128,6 +129,9 @@ impl Call<http::Request<Body>> for PortServices {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        // Until a caller has passed the Raft handshake, its connection has an allowance of bytes.
+        // The allowance is renewed only while no request is open, because an open request may have
+        // unread bytes in a buffer. `count_as_open` returns a guard that marks one as open.
         let allowance = request.extensions().get::<Remote>().and_then(|it| it.allowance.clone());
         let count_as_open = || allowance.clone().map(Allowance::open_request);
         let until_stopped = |body| CancellableBody {
@@ -135,15 +139,18 @@ impl Call<http::Request<Body>> for PortServices {
             stop: Box::pin(self.stop.clone().cancelled_owned()),
             _open: count_as_open(),
         };
-        // "/package.Service/Method"
+
+        // The path is "/package.Service/Method".
         let answer = match request.uri().path().split('/').nth(1) {
             Some(HealthServer::<HealthService>::NAME) => self.health.call(request),
             Some(REFLECTION) => serve_reflection(REFLECTION, request.map(until_stopped)),
             Some(OLD_REFLECTION) => serve_reflection(OLD_REFLECTION, request.map(until_stopped)),
-            // For an unknown path this service returns UNIMPLEMENTED.
+            // For an unknown path, the Raft service returns UNIMPLEMENTED.
             _ => self.raft.call(request),
         };
-        // Only reflection reads from a stranger after its answer has begun.
+
+        // A request counts as open until its response begins. Only reflection goes on reading from
+        // an unadmitted caller after that, so its body holds a guard of its own.
         let open = count_as_open();
         with_simulated_date(Box::pin(async move {
             let _open = open;
@@ -157,6 +164,7 @@ impl Call<http::Request<Body>> for PortServices {
 struct CancellableBody {
     body: Body,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// Keeps the connection's allowance of bytes from being renewed while this body is read.
     _open: Option<OpenRequest>,
 }
 

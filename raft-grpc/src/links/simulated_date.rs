@@ -1,4 +1,4 @@
-//! The `Date` header of answers in a simulation.
+//! The `Date` header of responses in a deterministic simulation.
 
 use std::convert::Infallible;
 
@@ -9,8 +9,9 @@ use tonic::codegen::http::{HeaderValue, Response};
 
 type DatedResponse = BoxFuture<Response<Body>, Infallible>;
 
-/// Gives a simulated answer a fixed date. hyper would read the real clock, and HTTP/2 compresses
-/// dates to different lengths, so a seed would not replay.
+/// Gives a response a fixed date in a simulation. Otherwise hyper would read the real clock. HTTP/2
+/// compresses different dates to different lengths, so two simulations with the same random seed
+/// would not send the same bytes.
 pub(crate) fn with_simulated_date(answer: DatedResponse) -> DatedResponse {
     if !raft_env::is_simulated() {
         return answer;

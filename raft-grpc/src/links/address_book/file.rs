@@ -10,8 +10,9 @@ use raft_env::durable::Draft;
 pub(super) const FILE: &str = "ADDRESSES";
 const TEMPORARY: &str = "ADDRESSES.tmp";
 
-/// The file in the data directory, or on the disk that replaces it. The directory is not opened as
-/// a [`Disk`], because that would keep it locked for as long as a handle of the node exists.
+/// The file in the data directory, or on the [`Disk`] that a program has given in place of that
+/// directory. A real directory is not opened as a `Disk`, because that would keep it locked for as
+/// long as a handle of the node exists.
 pub(crate) struct AddressFile {
     dir: PathBuf,
     disk: Option<Arc<dyn Disk>>,
@@ -37,8 +38,8 @@ impl AddressFile {
         String::from_utf8(bytes).map_err(io::Error::other)
     }
 
-    /// Replaces the file, durably: the log has no addresses, and after a power cut of all nodes
-    /// nobody could tell them again.
+    /// Replaces the file, durably. The Raft log has no addresses, so after a power cut of all nodes
+    /// these files are the only record of the addresses that were learnt.
     pub(super) fn write(&self, text: &str) -> io::Result<()> {
         let draft = match &self.disk {
             Some(disk) => Draft::create_on(disk.as_ref(), TEMPORARY, FILE),

@@ -1,4 +1,5 @@
-//! Conversion of admin requests and their results, for forwarding to the leader.
+//! Conversion of admin requests and their results, for forwarding to the leader. On the wire, an
+//! admin request is called an *order*.
 
 use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
 
@@ -24,6 +25,8 @@ pub(crate) fn admin_request_to_wire(wanted: &LeaderRequest) -> Order {
             Order::AddMember(AddMember { member: Some(member) })
         }
         LeaderRequest::Change(MembershipEdit::Promote(id)) => Order::Promote(id.get()),
+        // The index after which the members must not have changed travels beside the order, in
+        // `OrderRequest.as_of`.
         LeaderRequest::Change(MembershipEdit::Remove(id, _)) => Order::RemoveMember(id.get()),
         LeaderRequest::Change(MembershipEdit::SetVoters(ids, as_of)) => {
             let nodes = ids.iter().map(|id| id.get()).collect();
@@ -51,6 +54,7 @@ pub(crate) fn admin_request_from_wire(order: Option<Order>) -> Result<LeaderRequ
             id,
             "OrderRequest.promote",
         )?)),
+        // The caller adds the index from `OrderRequest.as_of`.
         Order::RemoveMember(id) => LeaderRequest::Change(MembershipEdit::Remove(
             decode_node_id(id, "OrderRequest.remove_member")?,
             None,
@@ -94,6 +98,8 @@ pub(crate) fn admin_outcome_to_wire(end: Result<AdminOutcome, OrderError>) -> Ou
     }
 }
 
+/// Encodes an error after which nothing was done. A `Refusal` has one flat set of fields, and its
+/// reason decides which of them are used.
 fn refusal_to_wire(why: &OrderError) -> Refusal {
     use ChangeRefusal as C;
     use TransferRefusal as T;
@@ -127,8 +133,9 @@ fn refusal_to_wire(why: &OrderError) -> Refusal {
                 Lag::Entries(missing) => Refusal { missing_entries: Some(missing), ..refusal },
                 Lag::Snapshot { held } => Refusal { snapshot_bytes_held: Some(held), ..refusal },
                 Lag::Loading { applied, commit } => Refusal {
-                    // For versions that know only the number of missing entries.
+                    // A release that does not know `Loading` reads this as `Lag::Entries`.
                     missing_entries: Some(commit.0.saturating_sub(applied.0)),
+                    // For this reason, `ready` and `needed` hold indexes.
                     ready: applied.0,
                     needed: commit.0,
                     ..refusal
@@ -150,7 +157,7 @@ fn refusal_to_wire(why: &OrderError) -> Refusal {
         _ => Refusal::default(),
     };
     let text = match why {
-        // Only the address: the other node adds the rest of the text.
+        // Send only the address. The receiver builds the rest of the text.
         OrderError::BadAddress(address) => address.clone(),
         OrderError::Other(text) => text.clone(),
         why => why.to_string(),
@@ -206,6 +213,7 @@ fn refusal_from_wire(refusal: &Refusal) -> OrderError {
         (Reason::NotCaughtUp, Some(id)) => {
             let lag = match (refusal.snapshot_bytes_held, refusal.missing_entries) {
                 (Some(held), _) => Lag::Snapshot { held },
+                // Only `Lag::Loading` sets `needed`, to the commit index.
                 (None, Some(_)) if refusal.needed > 0 => Lag::Loading {
                     applied: LogIndex(refusal.ready),
                     commit: LogIndex(refusal.needed),

@@ -37,8 +37,8 @@ fn not_applied_to_wire(why: &NotApplied) -> Outcome {
         NotApplied::UnknownCommand => answer::NotApplied::UnknownCommand,
         NotApplied::ShuttingDown => answer::NotApplied::ShuttingDown,
         NotApplied::TooLarge { bytes, max } => return Outcome::TooLarge(SizeLimit { bytes, max }),
-        // A leader never returns these: it does not look for a leader, and the follower applies the
-        // timeout.
+        // A leader never returns these errors. They arise on the node that looks for the leader and
+        // applies the timeout, which is the follower.
         NotApplied::NoLeader
         | NotApplied::NotAMember
         | NotApplied::Timeout
@@ -55,6 +55,7 @@ fn unknown_to_wire(why: &Unknown) -> Outcome {
         Unknown::ResponseTooLarge { bytes, max } => {
             return Outcome::ResponseTooLarge(SizeLimit { bytes, max });
         }
+        // The wire has no values for the last two. All three leave the outcome unknown.
         Unknown::LeadershipLost | Unknown::Timeout | Unknown::ConnectionLost => {
             answer::Unknown::LeadershipLost
         }
@@ -65,6 +66,7 @@ fn unknown_to_wire(why: &Unknown) -> Outcome {
 /// Decodes the leader's answer. If this version does not know the answer, the outcome of the
 /// proposal is unknown.
 pub(crate) fn answer_from_wire(outcome: Option<Outcome>) -> ProposalResult {
+    // An answer that this version cannot read says as little as a lost connection.
     let lost: ProposalFailure = Unknown::ConnectionLost.into();
     match outcome {
         Some(Outcome::Applied(applied)) => Ok(Applied {

@@ -1,4 +1,6 @@
-//! Conversion of what a node reports about itself beside its messages.
+//! Conversion of the progress report that a node sends with its Raft messages, by which a leader
+//! chooses a successor. The report's `Unfit` is the reason, if any, why the node is not eligible to
+//! become the leader.
 
 use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 
@@ -35,15 +37,17 @@ pub(super) fn unfit_to_wire(reason: Unfit) -> i32 {
         Unfit::StateMachine => wire::Unfit::StateMachine,
         Unfit::LargePackets => wire::Unfit::LargePackets,
         Unfit::Forwarding => wire::Unfit::Forwarding,
+        // The wire has no value for a slow disk.
         Unfit::Lagging | Unfit::SlowDisk => wire::Unfit::Lagging,
-        // No node reports `NewConnections` of itself, and no transfer is refused for it.
+        // `NewConnections` needs no value of its own: no node reports it about itself, and no
+        // transfer of leadership is refused for it.
         Unfit::Unreachable | Unfit::NewConnections => wire::Unfit::Unreachable,
         Unfit::Stopping => wire::Unfit::Stopping,
     })
 }
 
 pub(super) fn unfit_from_wire(reason: i32) -> Option<Unfit> {
-    // A reason of a later release still means that the node is ineligible.
+    // An unknown reason comes from a later release, and still means that the node is not eligible.
     match wire::Unfit::try_from(reason).unwrap_or(wire::Unfit::Lagging) {
         wire::Unfit::Unspecified => None,
         wire::Unfit::DiskFull => Some(Unfit::DiskFull),

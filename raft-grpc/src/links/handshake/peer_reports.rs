@@ -1,5 +1,12 @@
-//! Peers' reports of lineages that may be older than this node's. They count whether or not the
-//! peer was admitted, and whether or not the group runs here yet.
+//! What peers report about their logs, kept to find out whether this node has bootstrapped a group
+//! that existed already.
+//!
+//! A *lineage* is one replicated log of a group, with its own cluster id. A node that has lost its
+//! disk may bootstrap a second lineage. It then has a new *directory* (the random id of its data
+//! directory), and its earlier directory is its *predecessor*. The group's driver reads the reports
+//! to stop the younger lineage (see `driver/lineage.rs`).
+//!
+//! A report counts even if the peer was refused, and even if the group does not run here yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -15,26 +22,34 @@ use crate::inbox::Notice;
 use crate::links::groups::dispatch::GroupEndpoints;
 use crate::links::wire;
 
+/// The most lineages that are kept, over all groups and peers.
 const PEER_LINEAGES_MAX: usize = 1 << 18;
+/// The most callers whose addresses are kept.
 const CALLERS_MAX: usize = 1024;
 
+/// The most predecessors that are compared with a cluster id. A few are enough, and each costs a
+/// hash for every log.
 const PREDECESSORS_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct PeerReports {
+    /// The latest report of each peer about each group.
     lineages: Mutex<BTreeMap<(GroupId, NodeId), PeerLineage>>,
-    /// The addresses of the nodes that have called. The address book has only those that were admitted.
+    /// The addresses of the nodes that have called, admitted or not. The address book learns only
+    /// from admitted nodes.
     callers: Mutex<BTreeMap<NodeId, String>>,
+    /// The groups to wake when a report changes.
     groups: OnceLock<Weak<GroupEndpoints>>,
 }
 
-/// A lineage of a group in which this node's number occurs, but not its directory.
+/// A peer's lineage of a group, in which this node's id occurs, but not with this node's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PeerLineage {
-    /// The node that has it.
+    /// The peer that has reported the lineage.
     pub(crate) by: NodeId,
     pub(crate) cluster: DirectoryId,
-    /// Another directory with this node's number has taken part. If not, the number is only listed.
+    /// Whether a predecessor of this node has taken part in the lineage. Otherwise its members only
+    /// list this node's id, without a directory.
     pub(crate) has_predecessor: bool,
 }
 
@@ -44,6 +59,7 @@ impl PeerReports {
         self.groups.get_or_init(|| Arc::downgrade(groups));
     }
 
+    /// The lineages of this group that peers have reported.
     pub(crate) fn lineages(&self, group: GroupId) -> Vec<PeerLineage> {
         let Some(lowest_id) = NodeId::new(1) else { return Vec::new() };
         let lineages = lock(&self.lineages);
@@ -59,6 +75,7 @@ impl PeerReports {
         lock(&self.callers).clone()
     }
 
+    /// Records the address that the caller `id` gives for itself among the `members` of its hello.
     pub(super) fn note_caller(&self, id: NodeId, members: &[wire::Member]) {
         let entry =
             members.iter().find(|it| it.node == id.get() && is_valid_contact(&it.address, ""));
@@ -71,13 +88,15 @@ impl PeerReports {
 }
 
 impl LocalNode {
-    /// Notes what a peer says of its logs. That replaces what it has said of them before.
+    /// Records what the peer `by` says about its logs. For each of these groups, that replaces its
+    /// earlier report.
     pub(super) fn record_reports(&self, by: NodeId, logs: &[GroupMembers]) {
         if by == self.id {
             return;
         }
         let predecessors =
             BTreeSet::from_iter(logs.iter().filter_map(|log| self.predecessor_in(log)));
+
         let mut lineages = lock(&self.peer_reports.lineages);
         let groups = self.peer_reports.groups.get().and_then(Weak::upgrade);
         for log in logs {
@@ -95,11 +114,15 @@ impl LocalNode {
         }
     }
 
+    /// The directory that a peer's log records for this node's id, if it is not this node's
+    /// directory.
     fn predecessor_in(&self, log: &GroupMembers) -> Option<DirectoryId> {
         let named = log.membership.directory(self.id);
         if named == self.directory_id() { None } else { named }
     }
 
+    /// The lineage of a peer's log, or `None` if it has no cluster id or does not concern this
+    /// node. `predecessors` are those from all logs of the same report.
     fn reported_lineage(
         &self,
         by: NodeId,
@@ -107,11 +130,13 @@ impl LocalNode {
         predecessors: &BTreeSet<DirectoryId>,
     ) -> Option<PeerLineage> {
         let cluster = log.cluster.or(log.membership.cluster())?;
-        // A group that has moved away still has the id that its first leader gave it.
+        // A group that has moved to other nodes no longer records the predecessor. But its cluster
+        // id was derived from the directory of its first leader, which may be a predecessor.
         let has_bootstrapped =
             |it: &DirectoryId| cluster_id_of(it.get(), log.group) == Some(cluster);
         let has_predecessor = self.predecessor_in(log).is_some()
             || predecessors.iter().take(PREDECESSORS_MAX).any(has_bootstrapped);
+        // The log has a committed cluster id, and this node's id without a directory.
         let is_listed = log.cluster.is_some()
             && log.membership.contains(self.id)
             && log.membership.directory(self.id).is_none();

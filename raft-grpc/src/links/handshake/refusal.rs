@@ -1,4 +1,8 @@
-//! Refusals of a connection: a reason for programs, and a text for operators.
+//! Refusals of a connection: a reason for programs, and a text for operators. A refusal travels to
+//! the caller as a gRPC status.
+//!
+//! A *directory* is the random id of a node's data directory. A log records it for each member, so
+//! a node that returns with a new disk is not mistaken for that member.
 
 use raft_core::NodeId;
 use raft_core::transport::AdmissionError;
@@ -10,12 +14,15 @@ use crate::links::convert::Malformed;
 /// The prefix of a refusal's text on the wire.
 const REFUSED: &str = "refused: ";
 
-/// The metadata keys of a refusal. The last two also serve a node that does not know the reason.
+/// The metadata key for the name of the reason.
 const REASON: &str = "raft-refusal";
+/// The metadata keys of two flags, for `aborts_bootstrap` and `is_other_directory`. They let a
+/// caller act on a reason whose name its release does not know.
 const ABORTS_BOOTSTRAP: &str = "raft-ends-founder";
 const OTHER_DIRECTORY: &str = "raft-other-directory";
 
-/// The reasons that a caller acts on, and the name of each on the wire.
+/// The reasons that a caller acts on, and the name of each on the wire. All others are sent as
+/// `other`.
 const ON_WIRE: [(RefusalReason, &str); 9] = [
     (RefusalReason::Itself, "itself"),
     (RefusalReason::NotReady, "not-ready"),
@@ -28,28 +35,38 @@ const ON_WIRE: [(RefusalReason, &str); 9] = [
     (RefusalReason::MustJoin, "must-join"),
 ];
 
-/// Why a caller or a callee is refused. [`AdmissionError`] explains those that follow from the logs.
+/// Why a node refuses its peer, which may be the caller or the callee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusalReason {
+    /// The handshake is missing or cannot be decoded.
     Malformed,
+    /// The caller's certificate is not that of the node that it claims to be.
     Certificate,
     /// The two programs cannot run side by side.
     Version,
+    /// The caller is configured with another cluster name.
     ClusterName,
     /// The caller is this very process.
     Itself,
-    /// No group runs here yet, or its log has to catch up.
+    /// No group runs on the refusing node yet, or that node's log has to catch up.
     NotReady,
+    /// The refusing node cannot verify the peer before it has reached the peer at its address.
     NeverMet,
+    /// The peer is not a member, or no longer one.
     NonMember,
-    /// The peer was a member once, and a newer log has another directory under its number.
+    /// The peer was a member once, and a newer log has another directory for its node id.
     Replaced,
+    /// The member with the peer's node id has another directory than the peer.
     OtherDirectory,
+    /// The refusing node itself was replaced: the peer's log means another node by its id.
     Displaced,
+    /// The peer belongs to another cluster of the same name.
     OtherCluster,
+    /// Both nodes would bootstrap a cluster, but with different initial members.
     OtherInitialMembers,
+    /// The peer was started to bootstrap a cluster, but is being added to one that exists.
     MustJoin,
-    /// Only an operator acts on it.
+    /// Any other reason. Only an operator acts on it, by reading the text.
     Other,
 }
 
@@ -58,17 +75,18 @@ impl RefusalReason {
         HandshakeRefusal { reason: self, text: text.into() }
     }
 
-    /// Whether healthy nodes refuse each other so for a moment. If it lasts, the caller warns.
+    /// Whether healthy nodes can refuse each other for this reason for a moment. The caller warns
+    /// only if the refusals go on.
     pub(crate) const fn is_transient(self) -> bool {
         matches!(self, Self::NotReady | Self::NeverMet)
     }
 
-    /// Whether the refusing log has another directory under the number of the refused node.
+    /// Whether the refusing node's log has another directory for the id of the refused node.
     pub(crate) const fn is_other_directory(self) -> bool {
         matches!(self, Self::Replaced | Self::OtherDirectory)
     }
 
-    /// Whether an empty node that is refused so must not bootstrap a cluster.
+    /// Whether a node with an empty log must not bootstrap a cluster after this refusal.
     pub(crate) const fn aborts_bootstrap(self) -> bool {
         use RefusalReason::{MustJoin, NonMember, OtherCluster, OtherInitialMembers};
         self.is_other_directory()
@@ -89,8 +107,8 @@ impl HandshakeRefusal {
         RefusalReason::Malformed.with("it did not say who it is")
     }
 
-    /// Words why the logs do not admit the peer `id`. `was_member` is whether its own log names
-    /// its directory.
+    /// The refusal of the peer `id`, which the logs of this node do not admit. `was_member` is
+    /// whether the peer's own log records the peer's directory.
     pub(crate) fn not_admitted(why: &AdmissionError, id: NodeId, was_member: bool) -> Self {
         match why {
             AdmissionError::OtherDirectory if was_member => RefusalReason::Replaced.with(format!(
@@ -104,6 +122,7 @@ impl HandshakeRefusal {
             )),
             AdmissionError::Unrelated => RefusalReason::OtherDirectory.with(format!("{id}: {why}")),
             AdmissionError::Lagging => RefusalReason::NotReady.with(format!("{id}: {why}")),
+            // Here it is this node that was replaced, not the peer.
             AdmissionError::Replaced => RefusalReason::Displaced.with(format!("{id}: {why}")),
             AdmissionError::OtherCluster { theirs, ours } => RefusalReason::OtherCluster.with(format!(
                 "it belongs to another cluster of the same name: to {theirs}, this node to {ours}; \
@@ -128,12 +147,14 @@ impl HandshakeRefusal {
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
         let text = status.message().strip_prefix(REFUSED)?;
         let metadata = status.metadata();
-        // A release that names no reason is not supported beside this one, and may have a cluster.
+        // Only a release that cannot run beside this one sends a refusal without a reason.
         let Some(sent) = metadata.get(REASON) else {
             return Some(RefusalReason::Version.with(text));
         };
+
         let known = ON_WIRE.iter().find(|(_, name)| sent == name);
         let named = known.map_or(RefusalReason::Other, |&(reason, _)| reason);
+        // If a flag says more than the name does, choose a known reason with the same effect.
         let reason = if metadata.contains_key(OTHER_DIRECTORY) && !named.is_other_directory() {
             RefusalReason::OtherDirectory
         } else if metadata.contains_key(ABORTS_BOOTSTRAP) && !named.aborts_bootstrap() {

@@ -1,4 +1,7 @@
-//! Sessions: the connected processes, one for each node id.
+//! Sessions: which process is connected under each node id.
+//!
+//! Several processes can claim one node id. Two random numbers tell them apart: the *directory*,
+//! which is the id of the data directory, and the *boot id*, which is new at every start.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,18 +14,19 @@ use super::{HandshakeRefusal, Peer, RefusalReason};
 
 /// The process of each connected node.
 ///
-/// Two processes on copies of a directory could vote twice in one term, so the second is refused
-/// while the first is connected. Of two directories, the one that became a member later gets the
-/// node id: it has replaced the other, in entries that this node may lack.
+/// Two processes on copies of one directory could vote twice in a term, so the second is refused
+/// while the first is connected. If their directories differ, the process whose directory became a
+/// member later gets the node id. It has replaced the other process, by log entries that this node
+/// may still lack.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    /// The process with each id, and a token that lives as long as any of its streams.
     connected: Mutex<BTreeMap<NodeId, ConnectedProcess>>,
 }
 
 #[derive(Debug)]
 struct ConnectedProcess {
     process: PeerProcess,
+    /// Shared by all sessions of the process, so it lives as long as any of its streams.
     token: Weak<AtomicU64>,
 }
 
@@ -37,22 +41,25 @@ impl ConnectedProcess {
 pub(crate) struct PeerProcess {
     pub(crate) id: NodeId,
     pub(crate) directory: Option<DirectoryId>,
-    /// The random number of the process.
+    /// Distinguishes this process from others on the same directory, or on a copy of it.
     pub(crate) boot_id: u64,
-    /// The index since which its log names its directory.
+    /// The index since which the process's own log records its directory as that of a member, or 0
+    /// if the log does not.
     pub(crate) member_since: LogIndex,
 }
 
 /// An open stream of a caller.
 #[derive(Debug)]
 pub(crate) struct PeerSession {
-    /// Counts the streams of the process that have sent keepalives.
+    /// Shared by all streams of the process. Its value is the number of the stream that has most
+    /// recently begun to carry keepalives.
     token: Arc<AtomicU64>,
     pub(crate) peer: Peer,
 }
 
 impl PeerSession {
-    /// Makes this the stream that shows whether its process is alive, and returns its number.
+    /// Makes this the stream whose keepalives show that the process is alive. Returns the number of
+    /// this stream, for `Sessions::evict`.
     pub(crate) fn begin_keepalives(&self) -> u64 {
         self.token.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -63,7 +70,8 @@ impl PeerProcess {
         (self.directory, self.boot_id) == (other.directory, other.boot_id)
     }
 
-    /// Row 13 of the table in raft-core's `admission.rs`.
+    /// Checks that `other` may use the node id while this process is connected (row 13 of the table
+    /// in raft-core's `admission.rs`).
     fn check_replaceable_by(&self, other: &Self) -> Result<(), HandshakeRefusal> {
         let replaces = self.directory != other.directory && other.member_since > self.member_since;
         if self.is_same(other) || replaces {
@@ -83,6 +91,7 @@ impl Sessions {
         let process = peer.process;
         let mut connected = lock(&self.connected);
         connected.retain(|_, it| it.has_open_stream());
+
         let existing_token = match connected.get(&process.id) {
             Some(known) if known.process.is_same(&process) => known.token.upgrade(),
             Some(known) => {
@@ -91,14 +100,18 @@ impl Sessions {
             }
             None => None,
         };
+
         let is_first = existing_token.is_none();
         let token = existing_token.unwrap_or_default();
         connected.insert(process.id, ConnectedProcess { process, token: Arc::downgrade(&token) });
         Ok((PeerSession { token, peer }, is_first))
     }
 
-    /// Lets another process take the place of one whose [keepalives](Session::begin_keepalives) have
-    /// ended, although some of its streams are open. Does nothing if a later stream has them.
+    /// Forgets a process whose keepalives have stopped, although some of its streams are still
+    /// open. Another process can then take its node id.
+    ///
+    /// `stream` is the number that `begin_keepalives` gave the silent stream. If a later stream has
+    /// taken over the keepalives, the process stays.
     pub(crate) fn evict(&self, silent: &PeerSession, stream: u64) {
         let latest_stream = silent.token.load(Ordering::Relaxed);
         if stream == latest_stream {

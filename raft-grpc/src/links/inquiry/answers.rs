@@ -1,10 +1,16 @@
-//! What an initial member has learnt from one host. A report that a group exists is never forgotten.
+//! What this node has learnt from one host in an *inquiry*, in which it asks other hosts again and
+//! again what they have of a group. Later answers are merged into the earlier ones: a report that
+//! the group exists is never forgotten.
+//!
+//! A *directory* is the random id of a host's data directory. A *participant* is a host that is
+//! bootstrapping the group together with this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{DirectoryId, LogPosition, Membership, NodeId, Term};
 
-/// A term, and the last entry of a log.
+/// A host's term, and the last entry of its log. They are upper bounds for what a removed member
+/// can have voted for or acknowledged, as far as that still matters.
 pub(super) type Bound = (Term, LogPosition);
 
 /// What a host has of a group.
@@ -13,12 +19,17 @@ pub(crate) enum GroupState {
     /// The first request has not ended yet.
     #[default]
     Pending,
-    /// No request has reached it.
+    /// No request has reached the host.
     Unreachable,
+    /// The host reports no log of the group.
     Never,
+    /// The group runs there with an empty log, and is to be bootstrapped by these members.
     Bootstrapping(Membership),
+    /// The group runs there, and its log has entries. These are its latest members.
     Exists(Membership),
+    /// The host has a log of the group, but does not run it.
     Stopped,
+    /// The host has deleted its log of the group.
     Deleted,
 }
 
@@ -26,7 +37,7 @@ pub(crate) enum GroupState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Witness {
     pub(crate) directory: DirectoryId,
-    /// It has met the asking host with another directory.
+    /// Whether the host has met this node with another directory than its present one.
     pub(crate) knows_predecessor: bool,
 }
 
@@ -36,29 +47,35 @@ pub(crate) enum Presence {
     /// The last request has failed, or has found no participant that runs the group.
     #[default]
     Absent,
-    /// It was last asked before the latest participant arrived, and may have gone since.
+    /// The participant was last asked before the latest participant arrived, and may have gone
+    /// since.
     Unconfirmed,
+    /// The participant has answered a request that was sent after the latest participant arrived.
     Confirmed,
 }
 
-/// The sum of a host's answers since the group was started here.
+/// All answers of one host in one inquiry, merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HostAnswer {
     pub(crate) state: GroupState,
+    /// `None` until the host has replied.
     pub(crate) witness: Option<Witness>,
-    /// This very directory had an empty log with the same initial members, and has not withdrawn.
-    /// Whatever it has written since belongs to this bootstrap.
+    /// Whether the host has had an empty log with the same initial members as this node, and has
+    /// neither given up that log nor changed its directory. Whatever the host has written since
+    /// belongs to this bootstrap.
     pub(crate) is_participant: bool,
     pub(crate) presence: Presence,
-    /// It has answered from two directories.
+    /// Whether the host has answered from two different directories.
     pub(crate) is_replaced: bool,
-    /// From its last answer, if it knew that the members in that are committed.
+    /// From the last answer, if the host knew that the members in that answer are committed.
     pub(crate) bound: Option<Bound>,
-    /// From its last answer: the latest members in its log, running or not, if that has entries.
+    /// The latest members in the host's log, if that log has entries. The group need not run there.
     pub(crate) members: Option<Membership>,
 }
 
 impl HostAnswer {
+    /// Merges a new answer into the earlier ones. If the request has failed, `told` is
+    /// `Unreachable` and `witness` is `None`. The caller sets `bound` and `members` of the result.
     pub(crate) fn updated(
         self,
         told: GroupState,
@@ -78,6 +95,7 @@ impl HostAnswer {
             (None, latest) => (latest, false),
         };
         let is_replaced = self.is_replaced || has_new_directory;
+
         let is_participant = match &told {
             _ if is_replaced => false,
             Bootstrapping(theirs) => theirs.voters() == initial_members.voters(),
@@ -88,10 +106,15 @@ impl HostAnswer {
             Bootstrapping(_) | Exists(_) if is_participant => Presence::Confirmed,
             _ => Presence::Absent,
         };
+
         let keeps_old_state = match (&self.state, &told) {
+            // The first answer always counts, and so does the latest report that the group exists.
             (Pending, _) | (_, Exists(_)) => false,
+            // That the group exists or was deleted is never forgotten, and a failed request erases
+            // nothing.
             (Exists(_) | Deleted, _) | (_, Unreachable) => true,
-            // The same directory has started a log that turns out to be empty.
+            // If the directory is the same, the stopped log has turned out to be empty. An answer
+            // from another directory says nothing about that log.
             (Stopped, Bootstrapping(_) | Never) => is_replaced,
             _ => false,
         };
@@ -100,8 +123,11 @@ impl HostAnswer {
     }
 }
 
-/// The highest bounds of the hosts whose latest members lack `own`, if they are a majority of these
-/// members. A later change would have reached one of them. With two lineages, nobody knows which is meant.
+/// Checks whether the answers prove that the group has removed this node, whose id is `own`. If so,
+/// returns the highest term and the highest last entry among the hosts that confirm it.
+///
+/// The proof is a membership without `own` that a majority of its members report as their latest,
+/// and as committed. A later change of the members would have reached one of that majority.
 pub(super) fn bound_after_removal(
     own: NodeId,
     answers: &BTreeMap<NodeId, HostAnswer>,
@@ -111,9 +137,12 @@ pub(super) fn bound_after_removal(
         _ => None,
     });
     let is_pending = answers.values().any(|it| it.state == GroupState::Pending);
+    // Two cluster ids mean that the group was begun twice, and it is unknown to which of the two
+    // clusters this node belonged. A host that has not answered yet may still report a second id.
     if is_pending || BTreeSet::from_iter(clusters).len() > 1 {
         return None;
     }
+
     for answer in answers.values() {
         if let GroupState::Exists(members) = &answer.state
             && !members.contains(own)
@@ -129,6 +158,8 @@ pub(super) fn bound_after_removal(
     None
 }
 
+/// The bound of the host `id`, if it confirms `members`: it reports exactly these members, and
+/// answers from the directory that they record for it.
 fn confirmed_bound(
     id: NodeId,
     members: &Membership,
