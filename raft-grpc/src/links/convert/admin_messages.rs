@@ -135,7 +135,7 @@ fn refusal_to_wire(why: &OrderError) -> Refusal {
                 Lag::Loading { applied, commit } => Refusal {
                     // A release that does not know `Loading` reads this as `Lag::Entries`.
                     missing_entries: Some(commit.0.saturating_sub(applied.0)),
-                    // For this reason, `ready` and `needed` hold indexes.
+                    // With `Reason::NotCaughtUp`, these two fields hold log indexes.
                     ready: applied.0,
                     needed: commit.0,
                     ..refusal
