@@ -200,9 +200,14 @@ impl Requests {
     /// from it.
     fn refuse_if_removed(&self) -> Result<(), LeaderUnavailable> {
         let Leadership { leader, is_left_out, is_gone } = *self.leadership.borrow();
-        let is_led =
-            leader.is_some_and(|leader| leader == self.id || self.time.has_recent_message(leader));
-        if is_gone || is_left_out && !is_led { Err(LeaderUnavailable::NotAMember) } else { Ok(()) }
+        let hears_leader = match leader {
+            Some(leader) => leader == self.id || self.time.has_recent_message(leader),
+            None => false,
+        };
+        if is_gone || (is_left_out && !hears_leader) {
+            return Err(LeaderUnavailable::NotAMember);
+        }
+        Ok(())
     }
 
     /// Returns the known leader, or waits for one until `deadline`.

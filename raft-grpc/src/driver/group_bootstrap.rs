@@ -89,8 +89,11 @@ impl GroupBootstrap {
     /// A later term erases the vote on the disk. But before a leader has named this node's
     /// directory, only the first election can have given it a term.
     fn may_have_voted(&self, id: NodeId) -> bool {
-        let names_it = |it: &HostAnswer| matches!(&it.state, GroupState::Exists(members) if members.directory(id).is_some());
-        self.has_voted || self.had_term_at_start && !self.answers.values().any(names_it)
+        let records_directory = |answer: &HostAnswer| match &answer.state {
+            GroupState::Exists(members) => members.directory(id).is_some(),
+            _ => false,
+        };
+        self.has_voted || (self.had_term_at_start && !self.answers.values().any(records_directory))
     }
 
     pub(super) fn earliest_campaign(&self) -> Moment {
@@ -106,7 +109,7 @@ impl GroupBootstrap {
         if self.storing.is_some() {
             return now.after(STORING_INTERVAL);
         }
-        Some(self.warns_from).filter(|&due| due > now).unwrap_or(Moment::FAR_FUTURE)
+        if now < self.warns_from { self.warns_from } else { Moment::FAR_FUTURE }
     }
 }
 
@@ -115,13 +118,11 @@ impl Driver {
     pub(super) fn poll_group_bootstrap(&mut self, now: Moment) -> Result<(), Fatal> {
         let Some(state) = &mut self.group_bootstrap else { return Ok(()) };
         let status = self.node.status();
-        state.has_voted |= status.voted_for.is_some();
+        if status.voted_for.is_some() {
+            state.has_voted = true;
+        }
         if status.last > LogPosition::ZERO {
-            (self.group_bootstrap, self.state.sweep_due) = (None, now); // The sweep reads the peers' reports.
-            self.identity.lock_admission().on_first_entry(self.group);
-            self.publisher.set_founding(None);
-            self.publisher.set_missing_members(&[]);
-            self.publisher.set_joining(None);
+            self.end_group_bootstrap(now);
             return Ok(());
         }
         let (mut missing, mut asks_again) = (Vec::new(), false);
@@ -137,10 +138,11 @@ impl Driver {
             };
             // A caller counts too, which this host may not be able to ask.
             let lineages = self.identity.peer_reports.lineages(self.group);
-            let caller = lineages.iter().find(|it| it.has_predecessor).map(|it| it.by);
-            let told_by = self.superseded.as_ref().and_then(|it| it.by).or(caller);
+            let reported_by = lineages.iter().find(|it| it.has_predecessor).map(|it| it.by);
+            let stored_by = self.superseded.as_ref().and_then(|it| it.by);
+            let older_lineage_at = stored_by.or(reported_by);
             if state.storing.is_none() {
-                state.verdict = match told_by {
+                state.verdict = match older_lineage_at {
                     Some(_) => BootstrapVerdict::Join(Joining::Replacement),
                     None => view.verdict(),
                 };
@@ -154,7 +156,7 @@ impl Driver {
             if view.initial_members.voters() == [view.id]
                 && let Some(superseded) = &mut self.superseded
             {
-                superseded.by = told_by.or_else(|| view.host_to_join());
+                superseded.by = older_lineage_at.or_else(|| view.host_to_join());
             }
         }
         if asks_again {
@@ -168,7 +170,10 @@ impl Driver {
             BootstrapVerdict::Follow(host) => Some(FoundingWait::Exists(host)),
             BootstrapVerdict::Proceed | BootstrapVerdict::Join(_) => None,
         };
-        if let Some(why) = wait.filter(|_| now >= state.warns_from && state.warned != wait) {
+        if let Some(why) = wait
+            && now >= state.warns_from
+            && state.warned != wait
+        {
             state.warned = wait;
             tracing::warn!(%node, "does not found the group yet: {why}");
         }
@@ -178,7 +183,7 @@ impl Driver {
             // The first leader names the directories in the address book, which may still have
             // those of replaced disks.
             BootstrapVerdict::Proceed if status.term == Term(0) => {
-                for (&id, answer) in state.answers.iter().filter(|it| it.1.is_participant) {
+                for (&id, answer) in state.answers.iter().filter(|(_, it)| it.is_participant) {
                     self.identity.book.record_directory(id, answer.witness.map(|it| it.directory));
                 }
             }
@@ -186,6 +191,15 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    fn end_group_bootstrap(&mut self, now: Moment) {
+        self.group_bootstrap = None;
+        self.state.sweep_due = now;
+        self.identity.lock_admission().on_first_entry(self.group);
+        self.publisher.set_founding(None);
+        self.publisher.set_missing_members(&[]);
+        self.publisher.set_joining(None);
     }
 
     /// Ends the group, or lets it wait to be added once its verdict is stored.
@@ -220,9 +234,11 @@ impl Driver {
 
     /// Whether a node with an empty log may receive this message.
     pub(super) fn group_bootstrap_admits(&mut self, origin: Origin, envelope: &Envelope) -> bool {
-        let Some(state) = self.group_bootstrap.as_ref().filter(|it| it.inquiry.is_some()) else {
+        let Some(state) = &self.group_bootstrap else { return true };
+        let waits_to_be_added = state.inquiry.is_none();
+        if waits_to_be_added {
             return true;
-        };
+        }
         if state.storing.is_some() {
             return false;
         }
@@ -247,7 +263,8 @@ impl Driver {
         state.verdict = BootstrapVerdict::Join(why);
         state.inquiries.mark_joined();
         self.publisher.set_joining(Some(why));
-        if state.inquiry.take().is_some() {
+        if state.inquiry.is_some() {
+            state.inquiry = None;
             let (node, group) = (self.identity.id, self.group);
             tracing::warn!(%node, "the group exists already: waits to be added to it");
             self.bootstrap.joined = true;

@@ -58,23 +58,24 @@ impl Driver {
     pub(super) fn stop_if_younger_lineage(&self) -> Result<(), Fatal> {
         let (members, id) = (self.node.membership(), self.identity.id);
         let is_alone = members.voters() == [id] && !members.is_joint();
-        let own = self.node.cluster_id().or(members.cluster());
-        let Some(own) = own.or(self.identity.directory_id().filter(|_| is_alone)) else {
-            return Ok(());
+        let cluster_id = match self.node.cluster_id().or(members.cluster()) {
+            None if is_alone => self.identity.directory_id(),
+            recorded => recorded,
         };
+        let Some(own) = cluster_id else { return Ok(()) };
         // An operator has chosen a lineage that was joined or restored. An empty log has none yet.
         let is_empty = self.node.last() == LogPosition::ZERO;
         let is_bootstrapped_here = !self.bootstrap.joined && !own.is_restored() && !is_empty;
         // The name of a cluster is often used again on purpose, and group 0 with it. So a node that is left
         // over from the old cluster cannot stop one that has had several members.
-        let is_first = self.group.0 == 0;
-        let is_established = is_first && (!is_alone || members.directory(id).is_some());
+        let is_group_zero = self.group.0 == 0;
+        let is_established = is_group_zero && (!is_alone || members.directory(id).is_some());
         if !is_bootstrapped_here || is_established {
             return Ok(());
         }
         let mut lineages = self.identity.peer_reports.lineages(self.group).into_iter();
         // A new lone node that a cluster merely lists was meant to join it.
-        match lineages.find(|it| it.cluster != own && (it.has_predecessor || is_first)) {
+        match lineages.find(|it| it.cluster != own && (it.has_predecessor || is_group_zero)) {
             Some(older) => Err(self.older_lineage(older.by)),
             None => Ok(()),
         }

@@ -92,8 +92,10 @@ impl Quiescence {
         self.heard_at = now;
         match message {
             Message::AppendEntries { .. } => {
-                let has_resigned = self.resigned.is_some_and(|it| it.0 == from && it.1 >= term);
-                self.trusted = (!has_resigned).then(|| (from, self.presences.of(from)));
+                let has_resigned =
+                    self.resigned.is_some_and(|(leader, up_to)| leader == from && term <= up_to);
+                self.trusted =
+                    if has_resigned { None } else { Some((from, self.presences.of(from))) };
             }
             Message::RequestVote { .. } => {
                 self.disturb(now, from);
@@ -112,15 +114,7 @@ impl Quiescence {
         leader: Option<(NodeId, Term)>,
     ) -> bool {
         match notice {
-            // It leads again.
-            Notice::Resigned(peer, term)
-                if leader.is_some_and(|it| it.0 == peer && it.1 > term) => {}
-            Notice::Resigned(peer, term) => {
-                if leader.is_none_or(|it| it.0 == peer) && term > Term(0) {
-                    self.resigned = Some((peer, term));
-                }
-                self.disturb(now, peer);
-            }
+            Notice::Resigned(peer, term) => self.on_resigned(now, peer, term, leader),
             Notice::PeerGone(peer) => self.disturb(now, peer),
             Notice::LeaderSuspected => return self.suspect_leader(),
             Notice::Unreached(_) => self.disturbed_at = self.disturbed_at.max(now),
@@ -129,10 +123,31 @@ impl Quiescence {
         false
     }
 
+    fn on_resigned(
+        &mut self,
+        now: Moment,
+        peer: NodeId,
+        up_to: Term,
+        leader: Option<(NodeId, Term)>,
+    ) {
+        let leads_again = leader.is_some_and(|(id, term)| id == peer && term > up_to);
+        if leads_again {
+            return;
+        }
+        let knows_other_leader = leader.is_some_and(|(id, _)| id != peer);
+        let has_led = up_to > Term(0);
+        if has_led && !knows_other_leader {
+            self.resigned = Some((peer, up_to));
+        }
+        self.disturb(now, peer);
+    }
+
     /// Lets the election timer run until the next AppendEntries. If this returns true, the caller
     /// must ask the leader for one.
     fn suspect_leader(&mut self) -> bool {
-        self.trusted.take().is_some()
+        let was_trusted = self.trusted.is_some();
+        self.trusted = None;
+        was_trusted
     }
 
     /// Returns the term if this node has ceased to lead it.
@@ -144,13 +159,14 @@ impl Quiescence {
     ) -> Option<Term> {
         match *event {
             Event::Role { role, term, .. } => {
+                let led_before = self.leads;
                 if role == RoleKind::Leader {
                     self.last_led = term;
+                    self.leads = Some(term);
+                } else {
+                    self.leads = None;
                 }
-                return std::mem::replace(
-                    &mut self.leads,
-                    (role == RoleKind::Leader).then_some(term),
-                );
+                return led_before;
             }
             Event::Committed { index } => {
                 self.commit = index;
@@ -167,7 +183,9 @@ impl Quiescence {
     /// The peer does not lead, and may need a heartbeat.
     fn disturb(&mut self, now: Moment, peer: NodeId) {
         self.disturbed_at = self.disturbed_at.max(now);
-        self.trusted.take_if(|it| it.0 == peer);
+        if self.trusted.is_some_and(|(leader, _)| leader == peer) {
+            self.trusted = None;
+        }
     }
 
     fn is_down(&self, id: NodeId) -> bool {
@@ -180,11 +198,15 @@ impl Quiescence {
     }
 
     fn set_busy(&mut self, is_busy: bool) {
-        match (std::mem::replace(&mut self.is_busy, is_busy), is_busy) {
-            (false, true) => self.busy_groups.0.fetch_add(1, Ordering::Relaxed),
-            (true, false) => self.busy_groups.0.fetch_sub(1, Ordering::Relaxed),
-            _ => return,
-        };
+        if is_busy == self.is_busy {
+            return;
+        }
+        self.is_busy = is_busy;
+        if is_busy {
+            self.busy_groups.0.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.busy_groups.0.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -225,10 +247,10 @@ impl Driver {
             .as_ref()
             .is_some_and(|it| self.leadership.needs_heartbeats(|id| it.is_down(id)));
         let Some(this) = &mut self.quiescence else { return Some(deadline) };
-        let needs_heartbeats = |id| this.presences.of(id) == PeerPresence::Unmonitored;
+        let is_unmonitored = |id| this.presences.of(id) == PeerPresence::Unmonitored;
         this.is_idle = match this.leads {
             Some(_) if watches_voters => false,
-            Some(_) if self.node.membership().nodes().any(needs_heartbeats) => false,
+            Some(_) if self.node.membership().nodes().any(is_unmonitored) => false,
             Some(_) => self.node.is_idle(this.disturbed_at, |id| this.is_down(id)),
             None => self.node.is_idle(now, |id| !this.is_trusted(id)),
         };
@@ -236,7 +258,7 @@ impl Driver {
         if !this.is_idle {
             return Some(deadline);
         }
-        self.needs_timer(now).then(|| now.after(POLL_INTERVAL))
+        if self.needs_timer(now) { Some(now.after(POLL_INTERVAL)) } else { None }
     }
 
     /// Whether a part of the driver waits for something that gives an idle group no turn.
@@ -272,6 +294,6 @@ impl Driver {
             || self.node.is_disk_overtaken(now)
             || *applied < this.commit
             || give_up_at.is_some()
-            || this.leads.is_some() && self.has_unnamed_member(can_be_named)
+            || (this.leads.is_some() && self.has_unnamed_member(can_be_named))
     }
 }

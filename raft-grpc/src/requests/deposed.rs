@@ -24,7 +24,7 @@ const GRACE_MAX: Duration = Duration::from_millis(2500);
 const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 
 /// How long a deposed leader that runs may apply later than this node. Its state machine may hang.
-const TIMEOUT: Duration = Duration::from_secs(6);
+const APPLY_LAG_MAX: Duration = Duration::from_secs(6);
 
 impl Requests {
     /// Waits for the answers of `leader`, unless that was deposed and will not answer. Returns the
@@ -36,8 +36,10 @@ impl Requests {
         deadline: Instant,
     ) -> Unknown {
         // After a redirect, this node may still believe in the predecessor.
-        let (begun, believed) = (Instant::now(), self.leadership.borrow().leader);
-        if answers.wait_until(deadline.min(begun + USUAL_WAIT)).await {
+        let begun = Instant::now();
+        let known_at_start = self.leadership.borrow().leader;
+        let are_all_answered = answers.wait_until(deadline.min(begun + USUAL_WAIT)).await;
+        if are_all_answered {
             return Unknown::Timeout;
         }
 
@@ -46,7 +48,7 @@ impl Requests {
             let successor = tokio::select! {
                 biased;
                 _ = answers.wait_until(deadline) => return Unknown::Timeout,
-                Some(successor) = self.successor_of(leader, believed) => successor,
+                Some(successor) = self.await_successor(leader, known_at_start) => successor,
             };
             answers.withdraw_queued(&ProposalFailure::NotLeader { hint: Some(successor) });
 
@@ -56,27 +58,34 @@ impl Requests {
                 biased;
                 _ = answers.wait_until(deadline) => Unknown::Timeout,
                 () = self.links.await_silence(leader, grace) => Unknown::LeadershipLost,
-                () = self.await_timeout() => Unknown::LeadershipLost,
+                () = self.await_apply_lag_max() => Unknown::LeadershipLost,
             }
         })
         .await
     }
 
     /// The command may be slow everywhere, so the time counts from when this node has applied its log.
-    async fn await_timeout(&self) {
+    async fn await_apply_lag_max(&self) {
         let last = self.status.borrow().raft.last.index;
         let mut applied = self.applied.clone();
         let _ = applied.wait_for(|applied| *applied >= last).await; // It fails if this node has ended.
-        sleep(TIMEOUT).await;
+        sleep(APPLY_LAG_MAX).await;
     }
 
     /// `None` if this node has ended.
-    async fn successor_of(&self, leader: NodeId, mut believed: Option<NodeId>) -> Option<NodeId> {
+    async fn await_successor(
+        &self,
+        leader: NodeId,
+        known_at_start: Option<NodeId>,
+    ) -> Option<NodeId> {
         let mut leadership = self.leadership.clone();
-        let known = leadership.wait_for(|known| {
-            believed = believed.filter(|_| known.leader == believed);
-            believed.is_none() && known.leader.is_some_and(|it| it != leader)
+        let mut has_changed = false;
+        let with_successor = leadership.wait_for(|known| {
+            if known.leader != known_at_start {
+                has_changed = true;
+            }
+            has_changed && known.leader.is_some_and(|it| it != leader)
         });
-        known.await.ok()?.leader
+        with_successor.await.ok()?.leader
     }
 }

@@ -111,7 +111,9 @@ impl Round {
             }
             Err(ProposalFailure::Final(error)) => {
                 self.closed += 1;
-                self.tally.timeouts += u32::from(error == Unknown::Timeout.into());
+                if error == Unknown::Timeout.into() {
+                    self.tally.timeouts += 1;
+                }
                 submission.close(Err(error));
             }
         }
@@ -234,8 +236,9 @@ impl Requests {
             } else if round.is_redirected {
                 sim::probe("a proposal meets a node that does not lead");
                 // Follows one hint at once, but no second one: if two nodes name each other, both lag.
-                let may_follow = redirected.is_none() && now < deadline;
-                redirected = round.hint.filter(|&hint| may_follow && hint != leader);
+                let may_follow =
+                    redirected.is_none() && now < deadline && round.hint != Some(leader);
+                redirected = if may_follow { round.hint } else { None };
                 if redirected.is_none() {
                     // Boxed, so that the future of every proposal stays small.
                     Box::pin(self.back_off(&mut pause, deadline)).await?;

@@ -125,15 +125,12 @@ impl LoadShedder {
         queue.observe_state_machine(progress, begun);
         queue.congestion.expire(begun);
         let is_congested = queue.is_congested();
-        if queue.leader.replace(leader) != Some(leader) {
-            (queue.epoch, queue.waiting, queue.has_succeeded) = (queue.epoch + 1, 0, false);
-            queue.last = queue.last.filter(|_| is_congested).map(|it| queue.inherited(it));
-            if !is_congested {
-                queue.batch_bytes = BATCH_BYTES;
-            }
+        if queue.leader != Some(leader) {
+            queue.begin_epoch(leader);
         }
-        if queue.waiting == 0 && !is_congested {
-            queue.last.take_if(|last| begun > last.taken + last.latency);
+        let is_sample_stale = queue.last.is_some_and(|last| begun > last.taken + last.latency);
+        if is_sample_stale && queue.waiting == 0 && !is_congested {
+            queue.last = None;
         }
         let budget = deadline.saturating_duration_since(begun);
 
@@ -170,6 +167,19 @@ impl LoadShedder {
 }
 
 impl ProposalQueue {
+    fn begin_epoch(&mut self, leader: NodeId) {
+        self.leader = Some(leader);
+        self.epoch += 1;
+        self.waiting = 0;
+        self.has_succeeded = false;
+        if self.is_congested() {
+            self.last = self.last.map(|sample| self.inherited(sample));
+        } else {
+            self.last = None;
+            self.batch_bytes = BATCH_BYTES;
+        }
+    }
+
     /// Every commit leaves the state machine behind for a moment, so only the time counts.
     fn observe_state_machine(&mut self, progress: ApplyProgress, now: Instant) {
         let ApplyProgress { commit, applied } = progress;
@@ -178,13 +188,17 @@ impl ProposalQueue {
             Some((index, since)) if applied < index => {
                 self.apply_lag.record(now.saturating_duration_since(since), now);
             }
-            _ => self.unapplied = (applied < commit).then_some((commit, now)),
+            _ if applied < commit => self.unapplied = Some((commit, now)),
+            _ => self.unapplied = None,
         }
     }
 
     /// More than the capacity would flood a narrow link, and cost the new leader its role too.
     fn inherited(&self, sample: LatencySample) -> LatencySample {
-        let bytes_min = self.capacity_bytes.unwrap_or(u64::MAX).min(INHERITED_BYTES_MIN);
+        let bytes_min = match self.capacity_bytes {
+            Some(capacity) => capacity.min(INHERITED_BYTES_MIN),
+            None => INHERITED_BYTES_MIN,
+        };
         LatencySample { bytes: sample.bytes.max(bytes_min), ..sample }
     }
 
@@ -268,18 +282,19 @@ impl Permit<'_> {
             queue.applied += applied_bytes;
             queue.has_succeeded = true;
             let is_late = latency > self.budget / 2;
-            queue.capacity_bytes = is_late.then(|| queue.applied - self.applied_before);
-            // A window that grew until the next timeout would fill a narrow link with dead entries.
-            if !is_late {
+            if is_late {
+                queue.capacity_bytes = Some(queue.applied - self.applied_before);
+            } else {
+                queue.capacity_bytes = None;
                 queue.batch_bytes = (queue.batch_bytes + applied_bytes).min(BATCH_BYTES);
             }
         }
 
         // A timeout shows that the queue is at least that slow. But all that have waited through an
         // outage arrive at once, and with little time left. One far below the last sample says nothing.
-        let shows_slowness = timeouts > 0
-            && (!self.is_from_outage || queue.is_congested())
-            && queue.last.is_none_or(|last| last.latency / 2 < latency);
+        let is_outage_to_blame = self.is_from_outage && !queue.is_congested();
+        let is_far_below_sample = queue.last.is_some_and(|last| latency <= last.latency / 2);
+        let shows_slowness = timeouts > 0 && !is_outage_to_blame && !is_far_below_sample;
         if shows_slowness && is_current {
             queue.batch_bytes = queue.batch_bytes.unbounded_shr(timeouts);
         }

@@ -52,26 +52,35 @@ impl BootstrapView<'_> {
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
             return BootstrapVerdict::Join(why);
         }
-        let existing = || {
-            answers().filter_map(|(host, answer)| match &answer.state {
-                GroupState::Exists(members) if !answer.is_participant => Some((host, members)),
-                _ => None,
-            })
-        };
-        if let Some((host, _)) =
-            existing().find(|it| self.has_voted || it.1.directory(self.id).is_some())
-        {
-            return BootstrapVerdict::Follow(host);
+
+        let mut first_with_group = None;
+        for (host, answer) in answers() {
+            if let GroupState::Exists(members) = &answer.state
+                && !answer.is_participant
+            {
+                if self.has_voted || members.directory(self.id).is_some() {
+                    return BootstrapVerdict::Follow(host);
+                }
+                if first_with_group.is_none() {
+                    first_with_group = Some(host);
+                }
+            }
         }
-        let exists = existing().next().map(|it| FoundingWait::Exists(it.0));
-        let objection = || answers().find_map(|(host, answer)| self.objection(host, answer));
-        if let Some(why) = exists.or_else(objection) {
+        if let Some(host) = first_with_group {
+            return BootstrapVerdict::Wait(FoundingWait::Exists(host));
+        }
+
+        if let Some(why) = answers().find_map(|(host, answer)| self.objection(host, answer)) {
             return BootstrapVerdict::Wait(why);
         }
-        let missing = self.missing_members().next().map(FoundingWait::MissingFounder);
-        let unconfirmed =
-            || self.members_that_are(Presence::Unconfirmed).next().map(FoundingWait::Unanswered);
-        missing.or_else(unconfirmed).map_or(BootstrapVerdict::Proceed, BootstrapVerdict::Wait)
+
+        if let Some(member) = self.missing_members().next() {
+            return BootstrapVerdict::Wait(FoundingWait::MissingFounder(member));
+        }
+        if let Some(member) = self.members_that_are(Presence::Unconfirmed).next() {
+            return BootstrapVerdict::Wait(FoundingWait::Unanswered(member));
+        }
+        BootstrapVerdict::Proceed
     }
 
     pub(super) fn missing_members(&self) -> impl Iterator<Item = NodeId> {
@@ -110,7 +119,7 @@ impl BootstrapView<'_> {
         let has_changed = members.voters() != self.initial_members.voters() || members.is_joint();
         let has_taken_part = answer.is_participant || self.has_voted;
         let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement();
-        (has_changed || is_unproven).then_some(Joining::NewMember)
+        if has_changed || is_unproven { Some(Joining::NewMember) } else { None }
     }
 
     /// Rows 4 and 5.

@@ -45,28 +45,35 @@ impl ApplyLag {
     pub(super) fn observe(&mut self, now: Moment, status: &Status, stall_timeout: Duration) {
         let others_applied = std::mem::take(&mut self.others_applied);
         let has_backlog = status.applied < status.commit;
-        if let Some(reached) = self.goal.take_if(|goal| goal.index <= status.applied) {
+        if let Some(reached) = self.goal
+            && reached.index <= status.applied
+        {
+            self.goal = None;
             // A slow node reaches each goal in the end, and is further behind by then.
             self.is_overtaken = reached.is_missed && has_backlog;
         }
         let Some(goal) = &mut self.goal else {
-            let next = ApplyTarget {
-                index: status.commit,
-                since: now,
-                overtaken_at: None,
-                is_missed: false,
-            };
-            self.goal = has_backlog.then_some(next);
+            if has_backlog {
+                self.goal = Some(ApplyTarget {
+                    index: status.commit,
+                    since: now,
+                    overtaken_at: None,
+                    is_missed: false,
+                });
+            }
             return;
         };
-        if others_applied >= goal.index {
-            goal.overtaken_at.get_or_insert(now);
+        if goal.overtaken_at.is_none() && others_applied >= goal.index {
+            goal.overtaken_at = Some(now);
         }
         if let Some(at) = goal.overtaken_at {
             // This node gets as long again as the other took.
             let longest = stall_timeout.saturating_mul(STALL_TIMEOUTS_MAX);
-            goal.is_missed = now.since(at) >= at.since(goal.since).clamp(stall_timeout, longest);
-            self.is_overtaken |= goal.is_missed;
+            let other_took = at.since(goal.since);
+            goal.is_missed = now.since(at) >= other_took.clamp(stall_timeout, longest);
+            if goal.is_missed {
+                self.is_overtaken = true;
+            }
         }
     }
 }

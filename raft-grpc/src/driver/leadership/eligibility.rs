@@ -38,17 +38,27 @@ pub(super) struct Eligibility {
 
 /// A trouble that comes and goes: when it was first and last seen.
 #[derive(Debug, Default)]
-struct Episode(Option<(Moment, Moment)>);
+struct Episode(Option<Sightings>);
+
+#[derive(Clone, Copy, Debug)]
+struct Sightings {
+    first: Moment,
+    last: Moment,
+}
 
 impl Episode {
     /// Returns whether the trouble has lasted for `timeout`. Only a gap of that length ends it.
     fn observe(&mut self, now: Moment, is_seen: bool, timeout: Duration) -> bool {
         if is_seen {
-            let first = self.0.map_or(now, |(first, _)| first);
-            self.0 = Some((first, now));
+            let first = self.0.map_or(now, |earlier| earlier.first);
+            self.0 = Some(Sightings { first, last: now });
         }
-        self.0.take_if(|(_, last)| now.since(*last) >= timeout);
-        self.0.is_some_and(|(first, last)| last.since(first) >= timeout)
+        let Some(Sightings { first, last }) = self.0 else { return false };
+        if now.since(last) >= timeout {
+            self.0 = None;
+            return false;
+        }
+        last.since(first) >= timeout
     }
 
     const fn is_open(&self) -> bool {
@@ -119,7 +129,7 @@ impl Voter {
         if !peer.recently_active || link.is_down {
             return Err(Unfit::Unreachable);
         }
-        let report = self.report.ok_or(Unfit::Unreachable)?;
+        let Some(report) = self.report else { return Err(Unfit::Unreachable) };
         match report.unfit {
             Some(reason) if is_obstacle(&reason) => Err(reason),
             _ if link.loses_large_packets => Err(Unfit::LargePackets),
@@ -189,7 +199,9 @@ impl Eligibility {
         let report = VoterReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;
-        voter.report.replace(report) != Some(report) || voter.verdict == Err(Unfit::Unreachable)
+        let has_changed = voter.report != Some(report);
+        voter.report = Some(report);
+        has_changed || voter.verdict == Err(Unfit::Unreachable)
     }
 
     /// `stalled` is the finding of the watchdog.
@@ -197,12 +209,18 @@ impl Eligibility {
         let is_held_back = self.judge_budget(seen);
         let is_disk_slow =
             self.disk_overtaken.observe(seen.now, seen.is_disk_overtaken, self.stall_timeout);
-        let verdict = match stalled {
-            _ if seen.is_disk_full => Some(Unfit::DiskFull),
-            _ if is_held_back => Some(Unfit::LogBudget),
-            Some(reason) => Some(reason),
-            None if is_disk_slow => Some(Unfit::SlowDisk),
-            None => seen.cannot_forward.then_some(Unfit::Forwarding),
+        let verdict = if seen.is_disk_full {
+            Some(Unfit::DiskFull)
+        } else if is_held_back {
+            Some(Unfit::LogBudget)
+        } else if stalled.is_some() {
+            stalled
+        } else if is_disk_slow {
+            Some(Unfit::SlowDisk)
+        } else if seen.cannot_forward {
+            Some(Unfit::Forwarding)
+        } else {
+            None
         };
         if verdict != self.own {
             self.own = verdict;
@@ -219,7 +237,9 @@ impl Eligibility {
         // miss. So a short release counts only if the log has grown in it, or has shrunk since the last.
         let (base, last) = (seen.status.base, seen.status.last);
         if was_released {
-            if last != self.last_at_check || base != self.base_at_release {
+            let has_grown = last != self.last_at_check;
+            let was_trimmed = base != self.base_at_release;
+            if has_grown || was_trimmed {
                 self.held_back = Episode::default();
             }
             self.base_at_release = base;
@@ -257,8 +277,8 @@ impl Eligibility {
             // A new leader does not know the peer's log before its first acknowledgement.
             let lacks_entries =
                 peer.match_index > LogIndex(0) && peer.match_index < self.goal.committed;
-            let is_slow_too =
-                self.own == Some(Unfit::StateMachine) && Some(voter.applied) < apply_goal;
+            let is_slow_too = self.own == Some(Unfit::StateMachine)
+                && apply_goal.is_some_and(|goal| voter.applied < goal);
             if lacks_entries || is_slow_too || voter.report.is_some_and(|it| it.is_apply_behind) {
                 // A slow disk catches up for a moment after each sync.
                 voter.lags_until = now.after(election_timeout);

@@ -118,17 +118,25 @@ impl Handover {
     ) -> Option<NodeId> {
         let preferred = self.preferred_voters(&seen.status, voters);
         self.is_pending = !preferred.is_empty();
-        let &(to, due) = preferred.iter().find(|(_, due)| *due <= seen.now.after(LOOKAHEAD))?;
-        (due <= seen.now).then_some(to)
+        for (to, due) in preferred {
+            if due <= seen.now {
+                return Some(to);
+            }
+            if due <= seen.now.after(LOOKAHEAD) {
+                return None;
+            }
+        }
+        None
     }
 
     /// The eligible voters that rank above this leader, the highest first, each with the end of its
     /// wait.
     fn preferred_voters(&self, status: &Status, voters: &Voters) -> Vec<(NodeId, Moment)> {
         let Self { priority, spreads, handovers, .. } = self;
-        let order = match *spreads && !voters.is_empty() {
-            true => spread::order(self.group, status.membership.voters()),
-            false => Vec::new(),
+        let order = if *spreads && !voters.is_empty() {
+            spread::order(self.group, status.membership.voters())
+        } else {
+            Vec::new()
         };
         // A voter that has reported no priority ranks below all.
         let rank = |id, priority| (priority, Reverse(order.iter().position(|it| *it == id)));
@@ -137,7 +145,8 @@ impl Handover {
             if let Ok(eligible_since) = voter.verdict
                 && rank(id, voter.priority()) > rank(status.id, Some(*priority))
             {
-                let timeouts = SETTLING_STALL_TIMEOUTS << handovers.get(&id).unwrap_or(&0);
+                let doublings = handovers.get(&id).copied().unwrap_or(0);
+                let timeouts = SETTLING_STALL_TIMEOUTS << doublings;
                 let wait = self.stall_timeout.saturating_mul(timeouts);
                 preferred.push((id, eligible_since.after(wait)));
             }
@@ -159,10 +168,11 @@ impl Handover {
             .filter_map(|id| Some((id, voters.get(&id)?)))
             .filter(|(_, voter)| voter.verdict != Err(Unfit::Unreachable))
             // This takes the first of equals.
-            .min_by_key(|&(id, it)| {
+            .min_by_key(|&(id, voter)| {
+                let can_take_over = voter.obstacle().is_none();
+                let is_eligible = voter.verdict.is_ok();
                 let has_failed = self.last_target == Some(id);
-                let eligibility = (it.obstacle().is_none(), it.verdict.is_ok());
-                Reverse((eligibility, !has_failed, priority_of(it), stored(id)))
+                Reverse((can_take_over, is_eligible, !has_failed, priority_of(voter), stored(id)))
             })?;
         Some((id, voter.obstacle()))
     }

@@ -82,7 +82,8 @@ impl HeadStart {
     ) {
         self.track_replication_failure(seen, stall);
         let status = &seen.status;
-        let has_new_term = std::mem::replace(&mut self.term, status.term) < status.term;
+        let has_new_term = self.term < status.term;
+        self.term = status.term;
         // Their pre-vote has found a majority, but their vote is slow or split.
         let others_campaign =
             has_new_term && status.role == RoleKind::Follower && status.leader.is_none();
@@ -103,17 +104,22 @@ impl HeadStart {
     /// Moves the end, if this node has a reason to wait. Call this only while it does not lead.
     pub(super) fn extend(&mut self, timing: Timing, priority: u8, is_ineligible: bool) {
         let Timing { now, led_until, election_timeout, commit_latency } = timing;
-        let deposed_at = self.deposed_at.filter(|_| self.is_on_probation(now));
+        let deposed_at = if self.is_on_probation(now) { self.deposed_at } else { None };
         let failed_at = self.replication_failure.map(|it| self.end_of_stickiness(it.led_until));
-        let timeouts = match priority {
-            _ if deposed_at.is_some() => INELIGIBLE_DELAY << self.delay_doublings,
-            _ if failed_at.is_some() || is_ineligible => INELIGIBLE_DELAY,
-            0 => LOWEST_PRIORITY_DELAY,
-            _ => return,
+        let timeouts = if deposed_at.is_some() {
+            INELIGIBLE_DELAY << self.delay_doublings
+        } else if failed_at.is_some() || is_ineligible {
+            INELIGIBLE_DELAY
+        } else if priority == 0 {
+            LOWEST_PRIORITY_DELAY
+        } else {
+            return;
         };
-        let leaderless_from = led_until
-            .max(deposed_at.max(failed_at).unwrap_or_default())
-            .max(self.others_campaign_until);
+
+        let mut leaderless_from = led_until.max(self.others_campaign_until);
+        if let Some(own_leadership_ended) = deposed_at.max(failed_at) {
+            leaderless_from = leaderless_from.max(own_leadership_ended);
+        }
         // On slow links, the others need a commit latency to be heard.
         let delay = election_timeout.saturating_mul(timeouts).saturating_add(commit_latency);
         let jitter = self.election_timeout / 256 * u32::from(self.jitter);
@@ -127,7 +133,9 @@ impl HeadStart {
 
     fn track_replication_failure(&mut self, seen: &LeadershipObservation, stall: Option<Stall>) {
         let commit = seen.status.commit;
-        self.replication_failure.take_if(|it| it.commit != commit);
+        if self.replication_failure.is_some_and(|it| it.commit != commit) {
+            self.replication_failure = None;
+        }
         let has_failed = self.replication_failure.is_some() || stall == Some(Stall::Replication);
         if has_failed && seen.leads() {
             self.replication_failure = Some(ReplicationFailure { commit, led_until: seen.now });

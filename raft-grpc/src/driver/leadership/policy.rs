@@ -71,7 +71,8 @@ impl Policy {
     /// Whether it is time to [decide](Self::decide).
     pub(super) fn is_due(&self, now: Moment, is_disk_full: bool) -> bool {
         // A full disk refuses commands from this turn on, so the handover must not wait.
-        now >= self.check_due || is_disk_full != (self.unfit() == Some(Unfit::DiskFull))
+        let was_disk_full = self.unfit() == Some(Unfit::DiskFull);
+        now >= self.check_due || is_disk_full != was_disk_full
     }
 
     pub(super) fn decide(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
@@ -83,7 +84,10 @@ impl Policy {
         let is_on_probation = self.head_start.is_on_probation(seen.now);
         let reason_to_step_down = self.watchdog.reason_to_step_down(seen, is_on_probation);
         self.head_start.observe(seen, self.watchdog.stall(), reason_to_step_down.is_some());
-        reason_to_step_down.map_or_else(|| self.decide_handover(seen), LeadershipDecision::StepDown)
+        match reason_to_step_down {
+            Some(stall) => LeadershipDecision::StepDown(stall),
+            None => self.decide_handover(seen),
+        }
     }
 
     fn decide_handover(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
@@ -98,23 +102,29 @@ impl Policy {
             // It steps down instead, because the voters that it reaches may share its trouble.
             Some(Unfit::LargePackets) => LeadershipDecision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
-                Some((to, None)) => LeadershipDecision::HandOverAsIneligible(to, reason),
+                Some((to, obstacle)) if obstacle.is_none() => {
+                    LeadershipDecision::HandOverAsIneligible(to, reason)
+                }
                 _ => LeadershipDecision::Stay,
             },
             // A change of members would lose its answer.
             None if status.commit < status.membership_index || status.membership.is_joint() => {
                 LeadershipDecision::Stay
             }
-            None => {
-                preferred.map_or(LeadershipDecision::Stay, LeadershipDecision::HandOverByPriority)
-            }
+            None => match preferred {
+                Some(to) => LeadershipDecision::HandOverByPriority(to),
+                None => LeadershipDecision::Stay,
+            },
         }
     }
 
     /// A slow disk is left to the core, which steps down unless the disk only stalls now and then.
     /// But the core sees no wait for a segment.
     fn reason_to_give_way(&self) -> Option<Unfit> {
-        self.unfit().filter(|&reason| reason != Unfit::SlowDisk || self.is_segment_overdue())
+        match self.unfit() {
+            Some(Unfit::SlowDisk) if !self.is_segment_overdue() => None,
+            reason => reason,
+        }
     }
 
     /// The core has accepted the handover of the last decision.
@@ -195,7 +205,8 @@ impl Policy {
         voter: NodeId,
         progress: PeerProgress,
     ) {
-        if self.eligibility.on_report(voter, progress) {
+        let may_change_verdict = self.eligibility.on_report(voter, progress);
+        if may_change_verdict {
             self.check_now(now);
         }
     }

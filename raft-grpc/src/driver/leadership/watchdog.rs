@@ -61,8 +61,13 @@ struct StuckIndex {
 
 impl StuckIndex {
     fn track(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
-        let new = Self { index, since: now };
-        (index < goal).then(|| before.filter(|it| it.index == index).unwrap_or(new))
+        if index >= goal {
+            return None;
+        }
+        match before {
+            Some(stuck) if stuck.index == index => Some(stuck),
+            _ => Some(Self { index, since: now }),
+        }
     }
 }
 
@@ -75,7 +80,11 @@ impl Watchdog {
         self.apply_stall = self.detect_apply_stall(seen);
         self.commit_stall = self.detect_commit_stall(seen);
         self.is_segment_overdue = self.detect_overdue_segment(seen);
-        self.unreached_at.take_if(|at| !seen.leads() || seen.now.since(*at) > PROBING_TIME);
+        if let Some(at) = self.unreached_at
+            && (!seen.leads() || seen.now.since(at) > PROBING_TIME)
+        {
+            self.unreached_at = None;
+        }
     }
 
     pub(super) fn stall(&self) -> Option<Stall> {
@@ -91,7 +100,13 @@ impl Watchdog {
             Some(Stall::Apply) => Some(Unfit::StateMachine),
             Some(Stall::Replication) => Some(Unfit::LargePackets),
             // If no majority stores this leader's entries, the trouble is the others'.
-            Some(Stall::Commit) | None => self.is_segment_overdue.then_some(Unfit::SlowDisk),
+            Some(Stall::Commit) | None => {
+                if self.is_segment_overdue {
+                    Some(Unfit::SlowDisk)
+                } else {
+                    None
+                }
+            }
         }
     }
 
@@ -116,7 +131,10 @@ impl Watchdog {
         if !is_on_probation && self.is_unreachable(seen) {
             return Some(Stall::Replication);
         }
-        self.commit_stall.filter(|&stall| self.should_step_down(stall, seen, is_on_probation))
+        match self.commit_stall {
+            Some(stall) if self.should_step_down(stall, seen, is_on_probation) => Some(stall),
+            _ => None,
+        }
     }
 
     pub(super) fn on_voter_applied(&mut self, index: LogIndex) {
@@ -155,7 +173,8 @@ impl Watchdog {
         let end = seen.status.last.index;
         let goal = if seen.awaits_segment { end.next() } else { end };
         self.log_end = StuckIndex::track(self.log_end, end, goal, seen.now);
-        self.log_end.is_some_and(|it| self.is_segment_overdue || self.is_unusually_long(it, seen))
+        let Some(standstill) = self.log_end else { return false };
+        self.is_segment_overdue || self.is_unusually_long(standstill, seen)
     }
 
     /// Rows 4 and 5: whether the state machine hangs.
@@ -166,8 +185,15 @@ impl Watchdog {
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
         let goal = if is_restoring { status.applied } else { status.commit };
         self.apply = StuckIndex::track(self.apply, status.applied, goal, now);
-        let standstill = self.apply.filter(|it| now.since(it.since) >= self.stall_timeout)?;
-        (self.is_overtaken() || self.is_long_stall(standstill, now)).then_some(Stall::Apply)
+        let standstill = self.apply?;
+        if now.since(standstill.since) < self.stall_timeout {
+            return None;
+        }
+        if self.is_overtaken() || self.is_long_stall(standstill, now) {
+            Some(Stall::Apply)
+        } else {
+            None
+        }
     }
 
     /// Rows 1 to 3: why the commit index of a leader stands still, if it does.
@@ -175,12 +201,16 @@ impl Watchdog {
         let &LeadershipObservation { now, ref status, .. } = seen;
         let goal = if seen.leads() { status.last.index } else { status.commit };
         self.commit = StuckIndex::track(self.commit, status.commit, goal, now);
-        let standstill = self.commit.filter(|it| now.since(it.since) >= self.stall_timeout)?;
-        let gets_entries = |id| id == status.id || seen.is_active(id) && !seen.link(id).is_stalled;
+        let standstill = self.commit?;
+        if now.since(standstill.since) < self.stall_timeout {
+            return None;
+        }
+        let gets_entries =
+            |id| id == status.id || (seen.is_active(id) && !seen.link(id).is_stalled);
         if !status.membership.is_quorum(gets_entries) {
             return Some(Stall::Replication);
         }
-        self.is_unusually_long(standstill, seen).then_some(Stall::Commit)
+        if self.is_unusually_long(standstill, seen) { Some(Stall::Commit) } else { None }
     }
 
     /// Rows 1 to 3: whether a leader with this stall should step down.
