@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::attempt::{AttemptResult, is_final_for_all_attempts};
 use self::budget::RetryBudgets;
 use self::coalesce::{Coalescer, Flight, ReadStep};
-use self::failover::Failover;
+use self::failover::{Failover, NO_LEADER};
 use self::failures::{AttemptLimit, Failures};
 use self::lane_limits::LaneLimits;
 use self::reply::ReplyBody;
@@ -206,7 +206,7 @@ impl Forwarder {
         flight: Flight<'_>,
     ) -> Response<ReplyBody> {
         let response = self.admit_and_forward(request).await;
-        let is_small = response.body().size_hint().upper().is_some_and(|it| it <= PAGE_BYTES_MAX);
+        let is_small = response.body().size_hint().upper().is_some_and(|len| len <= PAGE_BYTES_MAX);
         if !is_small || request.targets_unconfirmed_cluster() {
             return response;
         }
@@ -229,7 +229,8 @@ impl Forwarder {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         };
         // Before the first attempt, because the answer to a write that has run is never refused.
-        if request.is_write() && weight > 1 && !self.answers.admits_heavy_write() {
+        let is_heavy_write = request.is_write() && weight > 1;
+        if is_heavy_write && !self.answers.admits_heavy_write() {
             let refusal = Problem::new(Code::Overloaded, AnswerBudget::FULL);
             return refusal.response().map(ReplyBody::from);
         }
@@ -241,35 +242,38 @@ impl Forwarder {
         request: &mut ClientRequest,
         lane: Lane,
     ) -> Response<ReplyBody> {
-        let (mut state, mut failures) =
-            (RetryState::new(request.retry_kind()), Failures::default());
+        let mut state = RetryState::new(request.retry_kind());
+        let mut failures = Failures::default();
+        let mut last_step = None;
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
-        let (mut last_step, mut next_node) = (None, round.next());
-        if let Some(relief) = next_node.as_ref().and_then(|it| self.nodes.relief_for(it, lane)) {
+        let mut next_node = round.next();
+        if let Some(first_choice) = &next_node
+            && let Some(relief) = self.nodes.relief_for(first_choice, lane)
+        {
             request.has_relief = true;
-            (next_node, round) = (None, self.nodes.attempt_order_from(Some(relief)));
+            next_node = None;
+            round = self.nodes.attempt_order_from(Some(relief));
         }
         let limit = loop {
             let Some(node) = next_node.take().or_else(|| round.next()) else {
                 let Some((next, pause)) = state.next_round() else { break AttemptLimit::Policy };
                 sleep(pause.min(request.time_left())).await;
-                (state, round) = (next, self.nodes.attempt_order_from(None));
+                state = next;
+                round = self.nodes.attempt_order_from(None);
                 continue;
             };
             if request.is_relayed && node.is_balancer() && !node.is_healthy() {
                 continue; // It may be waiting for this balancer: see `loops`.
             }
-            if last_step.is_some() && request.time_left() < RETRY_MIN {
-                break AttemptLimit::Deadline;
-            }
-            if last_step == Some(RetryStep::NextNode { is_charged: true })
-                && !self.charge_retry(request)
+            if let Some(step) = last_step
+                && let Err(limit) = self.admit_retry(request, step)
             {
-                break AttemptLimit::Budget;
+                break limit;
             }
             let result = self.attempt(&node, request, lane, state, &mut failures).await;
             let (next, step) = state.next_step(self.event_of(&result, &node, request));
-            (state, last_step) = (next, Some(step));
+            state = next;
+            last_step = Some(step);
             match (step, result) {
                 (RetryStep::HandOn, AttemptResult::Answered(answer)) => return answer,
                 (RetryStep::HandOnWithoutRenewal, AttemptResult::Answered(mut answer)) => {
@@ -287,21 +291,34 @@ impl Forwarder {
                 }
                 (RetryStep::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
                 (_, result) => {
-                    if let (RetryStep::FollowLeader, AttemptResult::LeaderChanged(new)) =
-                        (step, &result)
+                    if step == RetryStep::FollowLeader
+                        && let AttemptResult::LeaderChanged(new) = &result
                     {
                         round = self.nodes.attempt_order_from(Some(Arc::clone(&new.leader)));
                     }
                     report_to_simulation(&result, request, state);
                     self.retries.record(&result);
                     failures.record(&node, result);
-                    next_node = (step == RetryStep::Resend).then_some(node);
+                    if step == RetryStep::Resend {
+                        next_node = Some(node);
+                    }
                 }
             }
             if step == RetryStep::GiveUp {
                 break AttemptLimit::Policy;
             }
         };
+        self.give_up(request, lane, state, failures, limit)
+    }
+
+    fn give_up(
+        &self,
+        request: &ClientRequest,
+        lane: Lane,
+        state: RetryState,
+        mut failures: Failures,
+        limit: AttemptLimit,
+    ) -> Response<ReplyBody> {
         if failures.lacked_only_a_permit() && !state.is_in_doubt() {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         }
@@ -309,22 +326,33 @@ impl Forwarder {
         failures.into_response(request, state, limit)
     }
 
-    fn charge_retry(&self, request: &ClientRequest) -> bool {
-        self.budgets.for_request(request.is_write()).try_acquire_retry(Instant::now())
-            && !sim::buggify("the budget for retries is spent", 3)
+    fn admit_retry(&self, request: &ClientRequest, step: RetryStep) -> Result<(), AttemptLimit> {
+        if request.time_left() < RETRY_MIN {
+            return Err(AttemptLimit::Deadline);
+        }
+        if step == (RetryStep::NextNode { is_charged: true }) {
+            let budget = self.budgets.for_request(request.is_write());
+            let is_granted = budget.try_acquire_retry(Instant::now());
+            if !is_granted || sim::buggify("the budget for retries is spent", 3) {
+                return Err(AttemptLimit::Budget);
+            }
+        }
+        Ok(())
     }
 
     /// The leader, if the request should go there first, which saves forwarding; for other reads a
     /// near node.
     fn preferred_node(&self, request: &ClientRequest) -> Option<Arc<Node>> {
-        let from_leader = match self.writes {
+        let prefers_leader = match self.writes {
             WritesTo::Leader => request.prefers_leader(),
             WritesTo::RoundRobin => request.prefers_leader() && !request.is_write(),
         };
-        match from_leader {
-            true => self.nodes.leader(),
-            false if request.is_write() => None,
-            false => self.nodes.near_node(),
+        if prefers_leader {
+            self.nodes.leader()
+        } else if request.is_write() {
+            None
+        } else {
+            self.nodes.near_node()
         }
     }
 
@@ -340,10 +368,8 @@ impl Forwarder {
                     && request.is_write()
                     && !request.is_upload()
                     && node.id() == Some(self.nodes.last_leader());
-                AttemptEnd::Refused(
-                    refused.outcome,
-                    if is_shed { Cause::Shed } else { refused.cause() },
-                )
+                let cause = if is_shed { Cause::Shed } else { refused.cause() };
+                AttemptEnd::Refused(refused.outcome, cause)
             }
             AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if request.names_cluster && self.nodes.cluster_id().as_ref() == Some(id) =>
@@ -366,7 +392,7 @@ impl Forwarder {
             | AttemptResult::Overtaken
             | AttemptResult::Unpinned => AttemptEnd::NoAnswer,
             AttemptResult::LeaderChanged(new) => {
-                AttemptEnd::NewLeader(new.leader.id().unwrap_or(0))
+                AttemptEnd::NewLeader(new.leader.id().unwrap_or(NO_LEADER))
             }
         }
     }
@@ -381,7 +407,8 @@ impl Forwarder {
         failures: &mut Failures,
     ) -> AttemptResult {
         // Only the cluster that may have applied a write knows its key.
-        if !(state.is_in_doubt() && failures.is_cluster_confirmed == Some(true)) {
+        let keeps_cluster = state.is_in_doubt() && failures.is_cluster_confirmed == Some(true);
+        if !keeps_cluster {
             let cluster = self.nodes.served_cluster();
             failures.is_cluster_confirmed = cluster.as_ref().map(|it| it.is_confirmed);
             request.pin_to_cluster(cluster);
@@ -391,8 +418,9 @@ impl Forwarder {
         }
         let result = self.send_and_judge_node(node, request, lane, failures).await;
         if let AttemptResult::Answered(answer) = &result {
-            let named = request.headers.get(RAFT_CLUSTER);
-            if named.is_some_and(|id| self.nodes.serves(id)) || is_expired(answer) {
+            let named_cluster = request.headers.get(RAFT_CLUSTER);
+            let is_from_served_cluster = named_cluster.is_some_and(|id| self.nodes.serves(id));
+            if is_from_served_cluster || is_expired(answer) {
                 self.nodes.record_index(answer.headers());
             }
             if answer.status() == StatusCode::OK && request.method != Method::HEAD {
@@ -400,7 +428,9 @@ impl Forwarder {
             }
             if !answer.status().is_server_error() {
                 // This node could answer in time, so the late ones have a problem.
-                failures.late.drain(..).for_each(|late| late.count_as_node_error(node));
+                for late in failures.late.drain(..) {
+                    late.count_as_node_error(node);
+                }
             }
         }
         result
@@ -437,6 +467,8 @@ fn is_expired<B>(answer: &Response<B>) -> bool {
 
 /// Whether a read takes the answer to another: a failure only if it has no time to try for itself.
 fn is_as_good_as_own(shared: &Response<Bytes>, request: &ClientRequest) -> bool {
-    matches!(shared.status(), StatusCode::OK | StatusCode::NOT_MODIFIED)
-        || shared.status().is_server_error() && request.time_left() < RETRY_MIN
+    match shared.status() {
+        StatusCode::OK | StatusCode::NOT_MODIFIED => true,
+        status => status.is_server_error() && request.time_left() < RETRY_MIN,
+    }
 }

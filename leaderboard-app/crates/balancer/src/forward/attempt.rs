@@ -75,11 +75,11 @@ impl AttemptResult {
             _ => return None,
         };
         let status = response.status();
-        let is_trouble = match status {
+        let may_be_fault = match status {
             StatusCode::INTERNAL_SERVER_ERROR | StatusCode::GATEWAY_TIMEOUT => true,
             _ => status.is_server_error() && !is_problem_json(response.headers()),
         };
-        is_trouble.then_some(status)
+        if may_be_fault { Some(status) } else { None }
     }
 }
 
@@ -94,10 +94,12 @@ impl Rejection {
     }
 
     pub(crate) fn cause(&self) -> Cause {
-        match self.response.status() {
-            _ if LASTING.contains(&self.code.as_str()) => Cause::Lasting,
-            StatusCode::SERVICE_UNAVAILABLE => Cause::Unavailable,
-            _ => Cause::Transient,
+        if LASTING.contains(&self.code.as_str()) {
+            Cause::Lasting
+        } else if self.response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            Cause::Unavailable
+        } else {
+            Cause::Transient
         }
     }
 }
@@ -106,8 +108,10 @@ impl Rejection {
 /// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
 /// other refusal is that of one node at one moment.
 pub(crate) fn is_final_for_all_attempts<B>(answer: &Response<B>) -> bool {
-    let recorded = answer.headers().get(IDEMPOTENCY_RECORDED);
-    recorded.map_or(answer.status().is_success(), |recorded| recorded == "true")
+    match answer.headers().get(IDEMPOTENCY_RECORDED) {
+        Some(recorded) => recorded == "true",
+        None => answer.status().is_success(),
+    }
 }
 
 /// Separates a node's answers for the client from refusals after which another node may accept the request.
@@ -129,9 +133,10 @@ pub(crate) async fn classify_response(
         headers.remove(COALESCE_BY);
     }
     *answer.version_mut() = Version::HTTP_11;
-    match may_be_retryable_rejection(&answer) {
-        true => Box::pin(classify_problem(answer, request)).await,
-        false => AttemptResult::Answered(answer.map(ReplyBody::from)),
+    if may_be_retryable_rejection(&answer) {
+        Box::pin(classify_problem(answer, request)).await
+    } else {
+        AttemptResult::Answered(answer.map(ReplyBody::from))
     }
 }
 
@@ -141,34 +146,38 @@ async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> At
         Ok(body) => body.to_bytes(),
         Err(error) => return AttemptResult::Broken(format!("an answer broke off: {error}")),
     };
-    let verdict = serde_json::from_slice::<RetryAdvice>(&body).ok();
-    // The answer to HEAD has no body that says more.
-    let verdict = verdict.or_else(|| {
-        let is_refusal = request.method == Method::HEAD && head.status.is_server_error();
-        let (outcome, retry) = (Outcome::NotApplied, Retry::Safe);
-        is_refusal.then(|| RetryAdvice { code: "overloaded".to_owned(), outcome, retry })
-    });
-    if verdict.as_ref().is_some_and(|verdict| verdict.code == "tls_required") {
+    let RetryAdvice { code, outcome, retry } = match serde_json::from_slice(&body) {
+        Ok(advice) => advice,
+        // The answer to HEAD has no body that says more.
+        Err(_) if request.method == Method::HEAD && head.status.is_server_error() => RetryAdvice {
+            code: "overloaded".to_owned(),
+            outcome: Outcome::NotApplied,
+            retry: Retry::Safe,
+        },
+        Err(_) => {
+            return AttemptResult::Answered(Response::from_parts(head, ReplyBody::from(body)));
+        }
+    };
+    if code == "tls_required" {
         // This is not the client's fault, and the node has not read the request.
         let why = "it uses TLS: name it with https:// in --nodes";
         return AttemptResult::Unreachable(why.to_owned());
     }
     let response = Response::from_parts(head, ReplyBody::from(body));
-    let repairable = |retry| match retry {
+    let may_retry = match retry {
         Retry::Safe => true,
         Retry::SameKeyOnly => request.is_idempotent(),
         Retry::Never => false,
     };
-    match verdict {
-        Some(RetryAdvice { code, outcome, retry }) if repairable(retry) => {
-            AttemptResult::Refused(Box::new(Rejection { response, outcome, code }))
-        }
-        _ => AttemptResult::Answered(response),
+    if may_retry {
+        AttemptResult::Refused(Box::new(Rejection { response, outcome, code }))
+    } else {
+        AttemptResult::Answered(response)
     }
 }
 
 fn may_be_retryable_rejection(answer: &Response<Body>) -> bool {
-    let may_be =
+    let statuses =
         [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_REQUEST];
-    may_be.contains(&answer.status()) && is_problem_json(answer.headers())
+    statuses.contains(&answer.status()) && is_problem_json(answer.headers())
 }

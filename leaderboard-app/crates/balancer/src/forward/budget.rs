@@ -90,14 +90,13 @@ impl RetryBudget {
     /// Takes one retry from the budget; `false` if none is left.
     pub(crate) fn try_acquire_retry(&self, now: Instant) -> bool {
         let mut window = self.lock_window();
-        let step = window.advance(now);
-        step.retries += 1;
-        let fits = window.retries() <= self.retries_max(window.requests());
-        if !fits {
-            window.advance(now).retries -= 1;
+        window.advance(now);
+        if window.retries() >= self.retries_max(window.requests()) {
             self.denied.fetch_add(1, Ordering::Relaxed);
+            return false;
         }
-        fits
+        window.advance(now).retries += 1;
+        true
     }
 
     pub(crate) fn has_room(&self, now: Instant) -> bool {

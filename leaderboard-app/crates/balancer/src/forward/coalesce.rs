@@ -30,7 +30,7 @@ const BATCH_TARGET: usize = 24;
 /// Reads with the same time limit may join in another order than their deadlines were set.
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
 
-type Shared = Option<Response<Bytes>>;
+type SharedAnswer = Option<Response<Bytes>>;
 
 /// The pages that are being read. Its size is bounded by the requests in progress.
 #[derive(Debug, Default)]
@@ -42,10 +42,21 @@ struct Flights {
     /// The number of [`Flight`]s.
     count: usize,
     /// The batch that is not sent yet, and the deadline of its request.
-    open: Option<(watch::Receiver<Shared>, Instant)>,
+    open: Option<OpenBatch>,
     /// The reads that have joined it.
     joined: usize,
     send_now: Arc<Notify>,
+}
+
+#[derive(Debug)]
+struct OpenBatch {
+    answer: watch::Receiver<SharedAnswer>,
+    deadline: Instant,
+}
+
+enum Role<'a> {
+    Waiter(watch::Receiver<SharedAnswer>),
+    Sender { flight: Flight<'a>, send_now: Arc<Notify> },
 }
 
 /// The next step of a read.
@@ -62,42 +73,49 @@ pub(crate) enum ReadStep<'a> {
 pub(crate) struct Flight<'a> {
     coalescer: &'a Coalescer,
     key: Bytes,
-    answer: Option<watch::Sender<Shared>>,
+    answer: Option<watch::Sender<SharedAnswer>>,
     is_open: bool,
 }
 
 impl Coalescer {
     /// Waits for a read's next step. Reads with the same `key` must get the same answer from a node.
     pub(crate) async fn next_step(&self, key: Bytes, deadline: Instant) -> ReadStep<'_> {
-        let joined = {
+        let role = {
             let mut pages = lock(&self.0);
             let flights = pages.entry(key.clone()).or_default();
             match &flights.open {
-                Some((_, ends)) if *ends > deadline + DEADLINE_SLACK => return ReadStep::Alone,
-                Some((answer, _)) => {
+                Some(batch) if batch.deadline > deadline + DEADLINE_SLACK => {
+                    return ReadStep::Alone;
+                }
+                Some(batch) => {
                     flights.joined += 1;
                     if flights.joined == sim::knob("reads in a batch", BATCH_TARGET, 1) {
                         flights.send_now.notify_one();
                     }
-                    Ok(answer.clone())
+                    Role::Waiter(batch.answer.clone())
                 }
                 None => {
                     flights.joined = 0;
                     flights.count += 1;
                     let is_open = flights.count > 1;
-                    let (answer, open) = is_open.then(|| watch::channel(None)).unzip();
-                    flights.open = open.map(|open| (open, deadline));
+                    let answer = if is_open {
+                        let (sender, receiver) = watch::channel(None);
+                        flights.open = Some(OpenBatch { answer: receiver, deadline });
+                        Some(sender)
+                    } else {
+                        None
+                    };
                     let flight = Flight { coalescer: self, key, answer, is_open };
-                    Err((flight, Arc::clone(&flights.send_now)))
+                    Role::Sender { flight, send_now: Arc::clone(&flights.send_now) }
                 }
             }
         };
-        match joined {
-            Ok(mut answer) => {
-                let shared = answer.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-                shared.map_or(ReadStep::Alone, ReadStep::Shared)
-            }
-            Err((mut flight, send_now)) => {
+        match role {
+            Role::Waiter(mut answer) => match answer.wait_for(Option::is_some).await.as_deref() {
+                Ok(Some(response)) => ReadStep::Shared(response.clone()),
+                _ => ReadStep::Alone,
+            },
+            Role::Sender { mut flight, send_now } => {
                 if flight.is_open {
                     let _ = timeout(LINGER_MAX, send_now.notified()).await;
                     flight.close();
@@ -111,9 +129,11 @@ impl Coalescer {
 impl Flight<'_> {
     /// Lets no more reads join.
     fn close(&mut self) {
-        if std::mem::take(&mut self.is_open)
-            && let Some(flights) = lock(&self.coalescer.0).get_mut(&self.key)
-        {
+        if !self.is_open {
+            return;
+        }
+        self.is_open = false;
+        if let Some(flights) = lock(&self.coalescer.0).get_mut(&self.key) {
             flights.open = None;
         }
     }

@@ -50,9 +50,9 @@ impl Forwarder {
     ) -> Result<Channel, AttemptResult> {
         // A node would find that out by rendering the answer, and then have to render it again.
         let is_too_long = request.cost.expected_bytes(&self.sizes) > ANSWER_BYTES_MAX;
-        let may_share =
-            !std::mem::take(&mut failures.needs_separate) && !is_too_long && fits_mux(request);
-        if may_share && let Some(mux) = node.mux().get() {
+        let may_use_mux = !failures.needs_separate && !is_too_long && fits_mux(request);
+        failures.needs_separate = false;
+        if may_use_mux && let Some(mux) = node.mux().get() {
             return Ok(Channel::Mux(mux));
         }
         let had_no_permit = failures.had_no_permit;
@@ -60,7 +60,7 @@ impl Forwarder {
         Box::pin(async {
             tokio::select! {
                 biased;
-                channel = self.wait_for_channel(node, request, lane, may_share, had_no_permit) => channel,
+                channel = self.wait_for_channel(node, request, lane, may_use_mux, had_no_permit) => channel,
                 result = self.wait_for_better_node(node) => Err(result),
             }
         })
@@ -72,23 +72,23 @@ impl Forwarder {
         node: &Node,
         request: &ClientRequest,
         lane: Lane,
-        may_share: bool,
+        may_use_mux: bool,
         had_no_permit: bool,
     ) -> Result<Channel, AttemptResult> {
         // Half, to leave time for another node, and not again at each.
         let wait = if had_no_permit { Duration::ZERO } else { request.time_left() / 2 };
         let wait_end = Instant::now() + wait;
-        if may_share {
+        if may_use_mux {
             // A far node needs most of a request's time for a multiplexed connection, but may have
             // an idle connection.
-            let has_shortcut = async {
+            let is_healthy_at_wait_end = async {
                 sleep_until(wait_end).await;
                 node.is_healthy()
             };
             tokio::select! {
                 biased;
                 () = node.mux().try_open(request.mux_key()) => {}
-                true = has_shortcut => {}
+                true = is_healthy_at_wait_end => {}
                 _ = timeout_at(request.deadline, self.wait_connect_overdue(node)) => {
                     return Err(AttemptResult::Withdrawn(NO_CONNECTION));
                 }
@@ -100,7 +100,7 @@ impl Forwarder {
                 sim::probe("a request waits for a separate connection");
             }
             let permit = connections.acquire(1, Priority::New, wait_end).await;
-            let permit = permit.ok_or(AttemptResult::NoPermit)?;
+            let Some(permit) = permit else { return Err(AttemptResult::NoPermit) };
             let overdue = self.wait_connect_overdue(node);
             tokio::select! {
                 biased;
@@ -114,7 +114,7 @@ impl Forwarder {
         };
         tokio::select! {
             biased;
-            mux = node.mux().wait_open(), if may_share => Ok(Channel::Mux(mux)),
+            mux = node.mux().wait_open(), if may_use_mux => Ok(Channel::Mux(mux)),
             separate = separate => separate,
         }
     }
@@ -132,7 +132,8 @@ impl Forwarder {
         let successor = async {
             sleep(SLOW).await;
             self.outliers.hurry();
-            self.failover.wait_for_new_leader(node, led_by, true).await
+            let may_leave_stalled = true;
+            self.failover.wait_for_new_leader(node, led_by, may_leave_stalled).await
         };
         tokio::select! {
             biased;

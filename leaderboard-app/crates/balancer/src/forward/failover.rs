@@ -19,6 +19,9 @@ use crate::nodes::probe::Prober;
 /// An attempt that takes this long is slow. An election after a leader's silence takes longer.
 pub(crate) const SLOW: Duration = Duration::from_millis(100);
 
+/// Stands for the id of a leader that is not known.
+pub(super) const NO_LEADER: u64 = 0;
+
 /// The pause between two polls of one node.
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
@@ -29,7 +32,7 @@ const POLLING_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Failover {
     /// Each slow request holds a receiver.
-    views: watch::Sender<Vec<LeaderReport>>,
+    reports: watch::Sender<Vec<LeaderReport>>,
     is_needed: Notify,
 }
 
@@ -52,31 +55,37 @@ impl Failover {
     /// Polls the nodes whenever a request is slow. Runs for ever.
     pub(crate) async fn run_leader_polling(&self, nodes: &Nodes, prober: &Prober) {
         loop {
-            if self.views.is_closed() {
+            if self.reports.is_closed() {
                 self.is_needed.notified().await;
                 continue;
             }
             let mut all = nodes.all().to_vec();
             all.retain(|node| !nodes.is_in_other_cluster(node));
             let unknown = |node: &Arc<Node>| LeaderReport { node: Arc::clone(node), leader: None };
-            self.views.send_replace(all.iter().map(unknown).collect());
-            let polls = all.iter().enumerate().map(|it| self.poll_node(it, prober));
+            self.reports.send_replace(all.iter().map(unknown).collect());
+            let polls = all.iter().enumerate().map(|(at, node)| self.poll_node(at, node, prober));
             tokio::select! {
                 _ = join_all(polls), if !all.is_empty() => {}
-                _ = timeout(POLLING_MAX, self.views.closed()) => {}
+                _ = timeout(POLLING_MAX, self.reports.closed()) => {}
             }
-            self.views.send_replace(Vec::new());
+            self.reports.send_replace(Vec::new());
         }
     }
 
-    async fn poll_node(&self, (at, node): (usize, &Arc<Node>), prober: &Prober) {
+    async fn poll_node(&self, at: usize, node: &Arc<Node>, prober: &Prober) {
+        let keeps_connection = true;
         loop {
-            let leader = prober.probe(node, true).await.headers.map(|headers| {
-                node.record_node_id(&headers);
-                header_u64(&headers, &RAFT_LEADER).unwrap_or(0)
-            });
-            self.views.send_if_modified(|views| {
-                std::mem::replace(&mut views[at].leader, leader) != leader
+            let leader = match prober.probe(node, keeps_connection).await.headers {
+                Some(headers) => {
+                    node.record_node_id(&headers);
+                    Some(header_u64(&headers, &RAFT_LEADER).unwrap_or(NO_LEADER))
+                }
+                None => None,
+            };
+            self.reports.send_if_modified(|reports| {
+                let has_changed = reports[at].leader != leader;
+                reports[at].leader = leader;
+                has_changed
             });
             sleep(POLL_PAUSE).await;
         }
@@ -96,37 +105,50 @@ impl Failover {
         mut led_by: u64,
         may_leave_stalled: bool,
     ) -> Successor {
-        let mut views = self.views.subscribe();
+        let mut reports = self.reports.subscribe();
         self.is_needed.notify_one();
         loop {
-            let found = find_new_leader(&views.borrow_and_update(), node, &mut led_by);
-            if let Some(found) = found.filter(|it| may_leave_stalled || !it.leaves_stalled) {
+            let found = find_new_leader(&reports.borrow_and_update(), node, &mut led_by);
+            if let Some(found) = found
+                && (may_leave_stalled || !found.leaves_stalled)
+            {
                 return found;
             }
             // This cannot fail, because `self` holds the sender.
-            let _ = views.changed().await;
+            let _ = reports.changed().await;
         }
     }
 }
 
 fn find_new_leader(
-    views: &[LeaderReport],
+    reports: &[LeaderReport],
     node: &Arc<Node>,
     led_by: &mut u64,
 ) -> Option<Successor> {
-    // A deposed leader may still name itself, but no majority does.
-    let (id, leader) = views.iter().find_map(|view| {
-        let id = view.node.id()?;
-        let votes = views.iter().filter(|view| view.leader == Some(id)).count();
-        (2 * votes > views.len()).then_some((id, &view.node))
-    })?;
-    if *led_by == 0 {
-        *led_by = id;
+    let (leader_id, leader) = leader_of_majority(reports)?;
+    if *led_by == NO_LEADER {
+        *led_by = leader_id;
     }
-    let named = views.iter().find(|view| Arc::ptr_eq(&view.node, node)).and_then(|it| it.leader);
-    let is_in_vain =
-        *led_by != id || node.id() != Some(id) && named.is_some_and(|named| named != id);
+    let report_of_node = reports.iter().find(|report| Arc::ptr_eq(&report.node, node));
+    let named_by_node = report_of_node.and_then(|report| report.leader);
+    let has_leader_changed = *led_by != leader_id;
+    let cannot_forward =
+        node.id() != Some(leader_id) && named_by_node.is_some_and(|id| id != leader_id);
+    if !has_leader_changed && !cannot_forward {
+        return None;
+    }
     // An answer that names the former leader may be from before the stall.
-    let leaves_stalled = named.is_none_or(|named| named != id && named != 0);
-    is_in_vain.then(|| Successor { leader: Arc::clone(leader), leaves_stalled })
+    let is_alive = named_by_node == Some(leader_id) || named_by_node == Some(NO_LEADER);
+    Some(Successor { leader: Arc::clone(leader), leaves_stalled: !is_alive })
+}
+
+fn leader_of_majority(reports: &[LeaderReport]) -> Option<(u64, &Arc<Node>)> {
+    for LeaderReport { node, .. } in reports {
+        let Some(id) = node.id() else { continue };
+        let votes = reports.iter().filter(|report| report.leader == Some(id)).count();
+        if 2 * votes > reports.len() {
+            return Some((id, node));
+        }
+    }
+    None
 }

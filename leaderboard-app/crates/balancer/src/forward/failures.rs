@@ -67,10 +67,10 @@ impl Failures {
             AttemptResult::Answered(answer) => {
                 format!("one was refused with {}, but an earlier one may count", answer.status())
             }
-            AttemptResult::Misdirected(_) => self
-                .last_error
-                .take()
-                .unwrap_or_else(|| "the node does not belong to the balancer's cluster".to_owned()),
+            AttemptResult::Misdirected(_) if self.last_error.is_some() => return,
+            AttemptResult::Misdirected(_) => {
+                "the node does not belong to the balancer's cluster".to_owned()
+            }
             AttemptResult::Unreachable(error)
             | AttemptResult::Broken(error)
             | AttemptResult::Abandoned(error) => error,
@@ -108,10 +108,12 @@ impl Failures {
         {
             return refused.response;
         }
-        let error = match self.is_cluster_confirmed {
-            _ if self.is_cluster_replaced => REPLACED,
-            Some(false) => UNCONFIRMED,
-            _ => self.last_error.as_deref().unwrap_or("no node gave an answer"),
+        let error = if self.is_cluster_replaced {
+            REPLACED
+        } else if self.is_cluster_confirmed == Some(false) {
+            UNCONFIRMED
+        } else {
+            self.last_error.as_deref().unwrap_or("no node gave an answer")
         };
         let (code, more) = match limit {
             AttemptLimit::Policy => (Code::NoNodeReachable, ""),

@@ -119,19 +119,22 @@ impl LaneLimits {
     ) -> Option<LanePermit> {
         let LaneQueues { capacity, all, heavy, .. } = &self.lanes[lane as usize];
         let count = weight.min(capacity / HEAVIEST_SHARE).max(1);
-        let (first, first_count) = match weight > 1 {
-            true if self.is_contended(lane) => (heavy, count * CONTENDED_FACTOR),
-            true => (heavy, count),
-            false => (all, count),
-        };
-        let has_long_body = lane == Lane::Write && weight > 1;
+        let is_heavy = weight > 1;
+        let first_queue = if is_heavy { heavy } else { all };
+        let first_count =
+            if is_heavy && self.is_contended(lane) { count * CONTENDED_FACTOR } else { count };
+        let has_long_body = lane == Lane::Write && is_heavy;
         let until = || queue::wait_end(arrived, deadline);
-        let mut permit = match first.try_acquire(first_count) {
-            Some(permit) => permit,
-            None if !self.make_room_to_wait(first, first_count, has_long_body) => return None,
-            None => first.acquire(first_count, Priority::New, until()).await?,
+        let mut permit = if let Some(permit) = first_queue.try_acquire(first_count) {
+            permit
+        } else {
+            let may_wait = self.make_room_to_wait(first_queue, first_count, has_long_body);
+            if !may_wait {
+                return None;
+            }
+            first_queue.acquire(first_count, Priority::New, until()).await?
         };
-        if weight <= 1 {
+        if !is_heavy {
             return Some(LanePermit { _in_lane: permit, _among_heavy: None });
         }
         // Behind a crowd of light requests, it would keep its permit from all other heavy ones.
@@ -161,9 +164,12 @@ impl LaneLimits {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;
         // With the name in the queue, so that the same runs take both branches.
-        let lacks_room =
+        let lacks_memory =
             (has_long_body && self.bodies.is_nearly_full()) || sim::buggify("a queue stands", 1);
-        let has_evicted = (lacks_connections || lacks_room) && queue.evict(count);
+        if !lacks_connections && !lacks_memory {
+            return true;
+        }
+        let has_evicted = queue.evict(count);
         has_evicted || !lacks_connections
     }
 

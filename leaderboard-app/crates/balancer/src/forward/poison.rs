@@ -48,12 +48,12 @@ impl StalledNodes {
         nodes: &Nodes,
         try_timeout: Duration,
     ) {
-        let has_had_it = |it: &Arc<Node>| Arc::ptr_eq(it, node) || self.contains(it);
+        let has_had_request = |other: &Arc<Node>| Arc::ptr_eq(other, node) || self.contains(other);
         let mut tolerable_since = Instant::now();
         while tolerable_since.elapsed() < try_timeout {
             sleep(POLL_PAUSE).await;
             // Only nodes in use: one that has returned at another address stays down at the old one.
-            let down = nodes.all().iter().filter(|it| has_had_it(it) && it.is_down()).count();
+            let down = nodes.all().iter().filter(|it| has_had_request(it) && it.is_down()).count();
             if down > stalls_max(nodes) {
                 tolerable_since = Instant::now();
             }

@@ -117,7 +117,7 @@ pub(crate) struct RetryState {
     is_in_doubt: bool,
     rounds: u32,
     /// A node has refused in this round for a reason that passes.
-    has_hope: bool,
+    has_temporary_failure: bool,
     renewals: u32,
     followed_leader: Option<u64>,
 }
@@ -128,7 +128,7 @@ impl RetryState {
             kind,
             is_in_doubt: false,
             rounds: 0,
-            has_hope: false,
+            has_temporary_failure: false,
             renewals: 0,
             followed_leader: None,
         }
@@ -144,12 +144,19 @@ impl RetryState {
                 | AttemptEnd::Refused(Outcome::Unknown, _)
                 | AttemptEnd::Diverted { was_sent: true }
         );
-        self.is_in_doubt |= may_have_acted && self.kind != RequestKind::Read;
-        self.has_hope |=
-            matches!(event, AttemptEnd::Refused(_, Cause::Unavailable | Cause::Transient));
-        self.has_hope |= event == AttemptEnd::Withdrawn;
-        // A write in doubt may be bound to the cluster that it has named, so another round may not help.
-        self.has_hope |= event == AttemptEnd::OutdatedCluster && !self.is_in_doubt;
+        if may_have_acted && self.kind != RequestKind::Read {
+            self.is_in_doubt = true;
+        }
+        let is_temporary = match event {
+            AttemptEnd::Refused(_, Cause::Unavailable | Cause::Transient)
+            | AttemptEnd::Withdrawn => true,
+            // A write in doubt may be bound to the cluster that it has named, so another round may not help.
+            AttemptEnd::OutdatedCluster => !self.is_in_doubt,
+            _ => false,
+        };
+        if is_temporary {
+            self.has_temporary_failure = true;
+        }
         let step = match event {
             _ if self.is_in_doubt && self.kind == RequestKind::Operation => RetryStep::GiveUp,
             AttemptEnd::WrongCluster if !self.is_in_doubt => RetryStep::RefuseCluster,
@@ -188,8 +195,11 @@ impl RetryState {
     pub(crate) fn next_round(mut self) -> Option<(Self, Duration)> {
         let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.rounds)).min(PAUSE_MAX);
         self.rounds += 1;
-        let goes_on = self.has_hope || self.rounds < HOPELESS_ROUNDS_MAX;
-        goes_on.then_some((Self { has_hope: false, ..self }, pause))
+        if !self.has_temporary_failure && self.rounds >= HOPELESS_ROUNDS_MAX {
+            return None;
+        }
+        self.has_temporary_failure = false;
+        Some((self, pause))
     }
 
     pub(crate) const fn is_in_doubt(self) -> bool {

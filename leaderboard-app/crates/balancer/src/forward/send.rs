@@ -47,10 +47,12 @@ impl Forwarder {
         if self.nodes.is_in_other_cluster(node) {
             return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
-        let (attempt, waiting) = (node.start_attempt(), node.track_pending(lane));
+        let attempt = node.start_attempt();
+        let waiting = node.track_pending(lane);
         let channel = self.connect(node, request, lane, failures).await;
-        let (led_by, time_left) = (self.nodes.last_leader(), request.time_left());
-        let tried = match channel {
+        let led_by = self.nodes.last_leader();
+        let time_left = request.time_left();
+        let result = match channel {
             Ok(channel) => {
                 self.send_and_wait(node, channel, request, time_left, led_by, &failures.stalled)
                     .await
@@ -58,14 +60,14 @@ impl Forwarder {
             Err(unsent) => unsent,
         };
         drop(waiting);
-        let failed = |error: &str| {
+        let blame_node = |error: &str| {
             debug!(node = %node.address(), method = %request.method, error, "a try failed");
             attempt.record_failure(error);
             self.nodes.record_reported_cluster(node, ClusterClaim::Nothing);
         };
-        match &tried {
-            AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => failed(error),
-            AttemptResult::Stalled => failed(SILENT),
+        match &result {
+            AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => blame_node(error),
+            AttemptResult::Stalled => blame_node(SILENT),
             AttemptResult::Overtaken => attempt.record_failure(LATE),
             // These are no evidence against the node. Probes judge it.
             AttemptResult::NoPermit
@@ -83,7 +85,7 @@ impl Forwarder {
                 }
             }
             AttemptResult::Answered(_) | AttemptResult::Refused(_) => {
-                match tried.node_fault_status() {
+                match result.node_fault_status() {
                     Some(StatusCode::GATEWAY_TIMEOUT) if time_left >= self.try_timeout => {
                         failures.late.push(attempt.to_timed_out());
                     }
@@ -94,12 +96,12 @@ impl Forwarder {
                 }
             }
         }
-        match tried {
+        match result {
             AttemptResult::Answered(answer) => {
                 self.nodes.record_node_id_and_leader(node, answer.headers());
                 AttemptResult::Answered(answer.map(|body| body.with_attempt(attempt)))
             }
-            tried => tried,
+            result => result,
         }
     }
 
@@ -116,43 +118,42 @@ impl Forwarder {
         stalled: &StalledNodes,
     ) -> AttemptResult {
         // One file could stall all nodes.
-        let stays = request.is_upload() || stalled.pins_to(node, &self.nodes);
-        let may_move = request.is_idempotent() && !request.is_upload();
-        let may_leave = may_move && !stays;
+        let must_stay = request.is_upload() || stalled.pins_to(node, &self.nodes);
+        let may_resend = request.is_idempotent() && !request.is_upload();
+        let may_leave = may_resend && !must_stay;
         // Any other node would only put a second copy at the end of the same log.
         let awaits_leader =
             !self.is_try_timeout_exact && request.is_write() && self.acts_as_leader(node, request);
-        let limit = match may_leave && !awaits_leader {
-            true => time_left.min(self.try_timeout),
-            false => time_left,
-        };
+        let limit =
+            if may_leave && !awaits_leader { time_left.min(self.try_timeout) } else { time_left };
         // A process that hangs still accepts connections. Only its silence reveals it, and a
         // probe notices that sooner than this request would.
-        let (stall, overtaken) = (node.wait_unresponsive(), node.wait_overtaken());
+        let stall = node.wait_unresponsive();
+        let overtaken = node.wait_overtaken();
         let mux = match &channel {
             Channel::Mux(mux) => Some(Arc::clone(mux)),
             Channel::Separate(_) => None,
         };
         let mut sending = pin!(send(node, channel, request, limit));
-        if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
-            return tried;
+        if let Ok(result) = timeout(limit.min(SLOW), &mut sending).await {
+            return result;
         }
         self.outliers.hurry();
         let slow = async {
-            let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
+            let successor = self.failover.wait_for_new_leader(node, led_by, !must_stay);
             // A late answer is better than none.
-            let can_leave = async {
+            let overtaken_with_budget = async {
                 overtaken.await;
                 self.budgets.for_request(request.is_write()).has_room(Instant::now())
             };
             let unpinned = stalled.wait_unpinned(node, &self.nodes, self.try_timeout);
             tokio::select! {
                 biased;
-                tried = sending => tried,
-                successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
-                () = stall, if !stays => AttemptResult::Stalled,
-                true = can_leave, if may_leave => AttemptResult::Overtaken,
-                () = unpinned, if may_move && stays => AttemptResult::Unpinned,
+                result = sending => result,
+                successor = successor, if may_resend => AttemptResult::LeaderChanged(successor),
+                () = stall, if !must_stay => AttemptResult::Stalled,
+                true = overtaken_with_budget, if may_leave => AttemptResult::Overtaken,
+                () = unpinned, if may_resend && must_stay => AttemptResult::Unpinned,
                 lost = self.wait_leader_lost(node, request, mux), if may_leave && awaits_leader => lost,
                 late = self.wait_timed_out(node, request, limit, time_left) => late,
             }
@@ -174,23 +175,25 @@ impl Forwarder {
         sleep(transit.min(request.time_left())).await;
         let error = format!("no answer within {limit:?}");
         // If the client has set a shorter time limit, a timeout says nothing about the node.
-        match time_left >= self.try_timeout + transit {
-            true => AttemptResult::Broken(error),
-            false => AttemptResult::Abandoned(error),
+        if time_left >= self.try_timeout + transit {
+            AttemptResult::Broken(error)
+        } else {
+            AttemptResult::Abandoned(error)
         }
     }
 
     /// The time that the default try timeout leaves for the way. TCP's slow start needs several round
     /// trips for the requests that have waited for a new multiplexed connection.
     fn transit_time(&self, node: &Node) -> Duration {
-        match self.is_try_timeout_exact {
-            true => Duration::ZERO,
-            false => 4 * node.lock_round_trips().latest(),
+        if self.is_try_timeout_exact {
+            Duration::ZERO
+        } else {
+            4 * node.lock_round_trips().latest()
         }
     }
 
     fn acts_as_leader(&self, node: &Node, request: &ClientRequest) -> bool {
-        self.nodes.is_leader(node) || request.has_relief && !node.has_no_leader()
+        self.nodes.is_leader(node) || (request.has_relief && !node.has_no_leader())
     }
 
     /// Resolves, after a try timeout at the earliest, when the node is down or no longer leads, or
@@ -208,7 +211,7 @@ impl Forwarder {
                 sleep(LEADER_CHECK_PAUSE).await;
             }
         };
-        let dead = async {
+        let pings_lost = async {
             let Some(mux) = mux else { return pending().await };
             loop {
                 // No sooner, because a write may be slow for a link that has no room for pings.
@@ -228,7 +231,7 @@ impl Forwarder {
         tokio::select! {
             biased;
             () = deposed => AttemptResult::Abandoned("the node is down, or no longer leads".to_owned()),
-            () = dead => AttemptResult::Broken(format!("no answer within {:?}", self.try_timeout)),
+            () = pings_lost => AttemptResult::Broken(format!("no answer within {:?}", self.try_timeout)),
         }
     }
 }
@@ -239,7 +242,7 @@ async fn send(
     request: &ClientRequest,
     limit: Duration,
 ) -> AttemptResult {
-    let tried = match channel {
+    let result = match channel {
         Channel::Mux(mux) => send_multiplexed(node, &mux, request, limit).await,
         // Boxed, so that the future of a multiplexed request stays small.
         Channel::Separate(connection) => {
@@ -249,11 +252,11 @@ async fn send(
     if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
         return AttemptResult::Broken("the connection has closed".to_owned());
     }
-    if matches!(&tried, AttemptResult::Refused(refusal) if refusal.is_dead_end()) {
+    if matches!(&result, AttemptResult::Refused(refusal) if refusal.is_dead_end()) {
         node.set_balancer(true);
         return AttemptResult::Unreachable("it is a balancer that reaches no node".to_owned());
     }
-    tried
+    result
 }
 
 async fn send_multiplexed(
@@ -263,8 +266,8 @@ async fn send_multiplexed(
     limit: Duration,
 ) -> AttemptResult {
     let ClientRequest { method, target, headers, body, .. } = request;
-    let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
-    let head = RequestHead { method, target, headers, instead };
+    let replaced_header = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
+    let head = RequestHead { method, target, headers, instead: replaced_header };
     let mut answer = match mux.client.exchange(&head, body).await {
         Ok(answer) => answer.map(Body::Full),
         Err(MuxError::Broken(error)) => return AttemptResult::Broken(error),
@@ -320,11 +323,12 @@ fn upstream_request(request: &ClientRequest, limit: Duration) -> Request<Full<By
 
 /// The time limit that is sent to the node.
 fn timeout_header(request: &ClientRequest, limit: Duration) -> Option<HeaderValue> {
-    request.announces_timeout.then(|| {
-        // A little less than the balancer waits, so that the node's response to a timeout arrives.
-        let margin = (limit / 10).min(Duration::from_millis(100));
-        let milliseconds = (limit - margin).as_millis().max(1) as u64;
-        HeaderValue::try_from([milliseconds.format_into(&mut NumBuffer::new()), "ms"].concat())
-            .expect("digits and a unit")
-    })
+    if !request.announces_timeout {
+        return None;
+    }
+    // A little less than the balancer waits, so that the node's response to a timeout arrives.
+    let margin = (limit / 10).min(Duration::from_millis(100));
+    let milliseconds = (limit - margin).as_millis().max(1) as u64;
+    let text = [milliseconds.format_into(&mut NumBuffer::new()), "ms"].concat();
+    Some(HeaderValue::try_from(text).expect("digits and a unit"))
 }
