@@ -1,4 +1,8 @@
-//! Requests on the caller's side: the search for the leader within the timeout, and reads.
+//! Requests on the caller's side. This file has the reads, and the search for the leader that all
+//! kinds of request share. Proposals and admin requests are in the submodules.
+//!
+//! This code runs in the caller's task. The *driver* is the task that runs the Raft node. A request
+//! reaches the driver through the inbox, and the driver publishes its state in `watch` channels.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -41,20 +45,26 @@ pub(crate) struct Requests {
     pub(crate) id: NodeId,
     pub(crate) group: GroupId,
     pub(crate) inbox: Arc<Inbox>,
+    /// Whether the group may stop its heartbeats and election timers while it is idle.
     pub(crate) may_quiesce: bool,
+    /// Carries proposals to a leader on another node.
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) leadership: watch::Receiver<Leadership>,
+    /// The connections to the peers.
     pub(crate) links: Arc<Links>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) applied: watch::Receiver<LogIndex>,
+    /// The cluster's clock, which also knows whether a peer has recently sent a message.
     pub(crate) time: Arc<ClusterTime>,
+    /// The limits that a command must meet to enter the log.
     pub(crate) accepts: CommandLimits,
+    /// What this node shares with its state machine.
     pub(crate) link: Arc<StateLink>,
     /// Cancelled when the node refuses new requests.
     pub(crate) draining: CancellationToken,
     /// Set when the driver has ended because the files of its log are missing.
     pub(crate) missing_log: OnceLock<MissingLog>,
-    /// Set when the state is known to be of another history than the cluster's.
+    /// Set when the state machine's state is known not to come from the cluster's log.
     pub(crate) is_contradicted: AtomicBool,
     pub(crate) in_flight: AtomicUsize,
     pub(crate) shedder: LoadShedder,
@@ -120,7 +130,8 @@ impl Requests {
         Ok(())
     }
 
-    /// Gives the reason if a read failed because the driver has ended without its log.
+    /// Replaces `ShuttingDown` by the more exact `LogMissing`, if the driver has ended because the
+    /// files of its log are missing.
     pub(crate) fn refine_read_error(&self, error: ReadError) -> ReadError {
         match error {
             ReadError::ShuttingDown if self.missing_log.get().is_some() => ReadError::LogMissing,
@@ -128,8 +139,9 @@ impl Requests {
         }
     }
 
-    /// Starts the election timer of an idle follower: the leader's host may be up while the leader
-    /// is not.
+    /// Tells the driver that a request has not reached the leader. An idle follower has no election
+    /// timer, and only watches the leader's process. That process may be up although it has ceased
+    /// to lead this group, so the notice starts the timer.
     fn suspect_leader(&self) {
         if self.may_quiesce {
             self.inbox.notify(Notice::LeaderSuspected);
@@ -170,9 +182,12 @@ impl Requests {
         let _in_flight = self.begin_request()?;
         self.refuse_if_removed()?; // A removed node gets no more entries.
         let answer = self.submit_read(Consistency::AtLeast(index), deadline).await?;
-        answer.map_err(|_| ReadError::Busy) // This read does not need the leader.
+        // This read does not need the leader, so `Busy` is the only possible failure.
+        answer.map_err(|_| ReadError::Busy)
     }
 
+    /// Hands one read to the driver. The inner result is the driver's answer. The outer error means
+    /// that there is no answer, and is final.
     async fn submit_read(
         &self,
         consistency: Consistency,
@@ -196,8 +211,12 @@ impl Requests {
         }
     }
 
-    /// Fails if this node was removed. Such a node still knows its last leader, but no longer hears
-    /// from it.
+    /// Fails if this node was removed from the cluster. Such a node still knows its last leader,
+    /// but does not hear from it.
+    ///
+    /// `is_left_out` says that the node's log or its peers exclude it. The node still serves
+    /// requests while it hears the leader. `is_gone` says that its log excludes it, and that no
+    /// leader has sent it entries for a while.
     fn refuse_if_removed(&self) -> Result<(), LeaderUnavailable> {
         let Leadership { leader, is_left_out, is_gone } = *self.leadership.borrow();
         let hears_leader = match leader {
@@ -225,6 +244,7 @@ impl Requests {
     }
 
     async fn wait_for_election(&self, deadline: Instant) -> Result<NodeId, LeaderUnavailable> {
+        // The load shedder must not take the timeouts of an outage for overload.
         self.shedder.on_leader_lost();
         let mut leadership = self.leadership.clone();
         let is_settled = |known: &Leadership| known.leader.is_some() || known.is_left_out;
@@ -239,7 +259,8 @@ impl Requests {
         }
     }
 
-    /// Backoff: pauses during an election, but ends the pause as soon as the leader changes.
+    /// Waits before the next attempt of a request that has not reached the leader, and doubles
+    /// `pause`. The wait ends early if the leader changes. Fails with `NoLeader` at `deadline`.
     pub(crate) async fn back_off(
         &self,
         pause: &mut Duration,

@@ -1,18 +1,25 @@
-//! The bootstrap of a group on a host. **A group has one lineage**: a node with an empty log
-//! votes, campaigns and takes entries only as the [`rule`] allows, from the answers of all hosts
-//! that it knows.
+//! The bootstrap of a group on a *host*, which is a process with many Raft groups.
 //!
-//! A *lineage* is one log with one cluster id. A node of `start` learns of an existing lineage from
-//! the handshake. A group can't, because its host's connections are older than the group. So an
-//! initial member sends an inquiry about the group to every host that it knows, or that has called it.
+//! A *lineage* is the log that one bootstrap begins, with its own cluster id. **A group must have
+//! only one lineage.** But a node with an empty log cannot tell by itself whether its group is new.
+//! Nor does the handshake tell, because the host's connections are older than the group. So an
+//! initial member sends an *inquiry* about the group to every host that it knows, or that has
+//! called it. From the answers, the [`rule`] derives a *verdict*: proceed with the first election,
+//! follow an existing leader, wait, or give up and join as a new member.
+//!
+//! - A *directory* is the random id of a host's data directory, so a new disk means a new
+//!   directory. A leader records, or *names*, the directory of each member in the log.
+//! - A *participant* is a host that has answered with an empty log and the same initial members.
+//! - A *lone* initial member is the only voter of its new group.
+//! - `Driver::superseded` is a marker file which says that the group has an older lineage. Its
+//!   field `by` is the host that has shown this, and `None` as long as no host has.
 //!
 //! If all initial members are empty, and no host that has the group answers, a second lineage
-//! begins. A report of the older lineage then stops the younger one (`lineage.rs`); for that rule,
-//! group 0 is like a node of `start`.
+//! begins after all. A report of the older lineage then stops the younger one (`lineage.rs`).
 //!
-//! If one of several initial members finds that the group exists, it stores only that it must join,
-//! just after its status says `joining`. That record lasts until the empty log is started with
-//! other members.
+//! If one of several initial members finds that the group exists, it stores no marker file. It only
+//! marks its log as joined, just after its status says `joining`. That mark lasts until the empty
+//! log is started with other members.
 
 mod rule;
 
@@ -36,12 +43,12 @@ use rule::{BootstrapVerdict, BootstrapView};
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 
 /// A lone initial member campaigns only when its host has listened for so long. It may not know the
-/// hosts that have the group. Their last call may have met a silent address, so the next one comes
-/// after a timeout and a pause, and needs time to connect.
+/// hosts that have the group, so it gives them time to call. Their last call may have met a silent
+/// address. Their next call then comes after a timeout and a pause, and needs time to connect.
 const CALLERS_WAIT: Duration =
     CONNECT_TIMEOUT.saturating_add(PAUSE_MAX).saturating_add(Duration::from_millis(500));
 
-/// How often an initial member looks whether its verdict is stored.
+/// How often a lone initial member looks whether its marker file is stored.
 const STORING_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of a group on a host until its log has an entry.
@@ -51,12 +58,14 @@ pub(crate) struct GroupBootstrap {
     inquiry: Option<Inquiry>,
     answers: BTreeMap<NodeId, HostAnswer>,
     verdict: BootstrapVerdict,
+    /// Whether the node was seen with a vote since it started.
     has_voted: bool,
     had_term_at_start: bool,
     callers_wait_ends: Moment,
-    /// Set while the verdict of a lone initial member is on its way to the disk.
+    /// Set while the marker file is on its way to the disk. The verdict does not change meanwhile.
     storing: Option<oneshot::Receiver<Result<(), Fatal>>>,
     warns_from: Moment,
+    /// The reason for waiting that was last logged.
     warned: Option<FoundingWait>,
 }
 
@@ -76,6 +85,7 @@ impl GroupBootstrap {
             inquiries: Arc::clone(inquiries),
             inquiry: (!joined).then(|| inquiries.begin(group, node.membership().clone())),
             answers: BTreeMap::new(),
+            // This stays if the log has joined. Otherwise the first poll replaces it.
             verdict: BootstrapVerdict::Join(Joining::NewMember),
             has_voted: false,
             had_term_at_start: node.role().1 > Term(0),
@@ -86,7 +96,8 @@ impl GroupBootstrap {
         }
     }
 
-    /// A later term erases the vote on the disk. But before a leader has named this node's
+    /// Whether this node, `id`, may have voted with its empty log. A later term erases a vote from
+    /// the disk, so a term at the start also counts: until a leader has named this node's
     /// directory, only the first election can have given it a term.
     fn may_have_voted(&self, id: NodeId) -> bool {
         let records_directory = |answer: &HostAnswer| match &answer.state {
@@ -96,6 +107,7 @@ impl GroupBootstrap {
         self.has_voted || (self.had_term_at_start && !self.answers.values().any(records_directory))
     }
 
+    /// From when the node may campaign. It never may, unless the verdict is to proceed.
     pub(super) fn earliest_campaign(&self) -> Moment {
         if self.verdict == BootstrapVerdict::Proceed {
             self.callers_wait_ends
@@ -114,7 +126,8 @@ impl GroupBootstrap {
 }
 
 impl Driver {
-    /// Decides what the node may do in this turn. Call this before it gets any input.
+    /// Updates the verdict and acts on it. Call this in each turn of the event loop, before the
+    /// node gets any input.
     pub(super) fn poll_group_bootstrap(&mut self, now: Moment) -> Result<(), Fatal> {
         let Some(state) = &mut self.group_bootstrap else { return Ok(()) };
         let status = self.node.status();
@@ -125,6 +138,7 @@ impl Driver {
             self.end_group_bootstrap(now);
             return Ok(());
         }
+
         let (mut missing, mut asks_again) = (Vec::new(), false);
         if let Some(inquiry) = &state.inquiry {
             state.answers = inquiry.answers();
@@ -136,7 +150,9 @@ impl Driver {
                 initial_members: self.node.membership(),
                 answers: &state.answers,
             };
-            // A caller counts too, which this host may not be able to ask.
+            // Two signs of an older lineage override the answers. One is the marker file of an
+            // earlier start. The other is a peer's report that this node's id has had another
+            // directory in the group, a predecessor. This host may be unable to ask that peer.
             let lineages = self.identity.peer_reports.lineages(self.group);
             let reported_by = lineages.iter().find(|it| it.has_predecessor).map(|it| it.by);
             let stored_by = self.superseded.as_ref().and_then(|it| it.by);
@@ -151,8 +167,8 @@ impl Driver {
                 missing = view.missing_members().collect();
                 asks_again = view.waits_for_replaced_member();
             }
-            // One of several initial members needs no marker: it bootstraps nothing without asking
-            // the others.
+            // Only a lone initial member needs the marker file. One of several initial members
+            // cannot bootstrap without asking the others, even after a restart.
             if view.initial_members.voters() == [view.id]
                 && let Some(superseded) = &mut self.superseded
             {
@@ -160,9 +176,11 @@ impl Driver {
             }
         }
         if asks_again {
-            state.inquiry = None; // First, because its end closes the group's inquiry.
+            // Dropping an `Inquiry` ends any inquiry of the group, so the old one goes first.
+            state.inquiry = None;
             state.inquiry = Some(state.inquiries.begin(self.group, status.membership.clone()));
         }
+
         self.publisher.set_missing_members(&missing);
         let (verdict, node) = (state.verdict, self.identity.id);
         let wait = match verdict {
@@ -178,10 +196,11 @@ impl Driver {
             tracing::warn!(%node, "does not found the group yet: {why}");
         }
         self.publisher.set_founding(wait);
+
         match verdict {
             BootstrapVerdict::Join(why) => self.give_up_bootstrap(why)?,
-            // The first leader names the directories in the address book, which may still have
-            // those of replaced disks.
+            // The first leader copies the members' directories from its address book into the log.
+            // The book may still have the directories of replaced disks, so the answers update it.
             BootstrapVerdict::Proceed if status.term == Term(0) => {
                 for (&id, answer) in state.answers.iter().filter(|(_, it)| it.is_participant) {
                     self.identity.book.record_directory(id, answer.witness.map(|it| it.directory));
@@ -193,8 +212,10 @@ impl Driver {
         Ok(())
     }
 
+    /// Ends the bootstrap, because the log has its first entry.
     fn end_group_bootstrap(&mut self, now: Moment) {
         self.group_bootstrap = None;
+        // The driver's periodic sweep checks the peers' reports for an older lineage.
         self.state.sweep_due = now;
         self.identity.lock_admission().on_first_entry(self.group);
         self.publisher.set_founding(None);
@@ -202,7 +223,9 @@ impl Driver {
         self.publisher.set_joining(None);
     }
 
-    /// Ends the group, or lets it wait to be added once its verdict is stored.
+    /// Acts on the verdict to join. Stops the group if this log cannot join. Otherwise the node
+    /// waits to be added, but only once a marker file that is due has been stored. Until then, each
+    /// turn calls this again.
     fn give_up_bootstrap(&mut self, why: Joining) -> Result<(), Fatal> {
         let by = self.superseded.as_ref().and_then(|it| it.by);
         // A log with a vote keeps its members, so it must be deleted before the host can join.
@@ -211,6 +234,7 @@ impl Driver {
         {
             return Err(self.older_lineage(by));
         }
+        // The log has a cluster id of its own, so it cannot become part of another lineage.
         if self.node.membership().cluster().is_some() {
             return Err(Fatal::GroupExists);
         }
@@ -242,22 +266,25 @@ impl Driver {
         if state.storing.is_some() {
             return false;
         }
+        // A host counts as a participant only with the directory from which it has answered.
         let answer = state.answers.get(&envelope.from);
         let directory = answer.and_then(|it| it.witness).map(|it| it.directory);
         let is_participant =
             answer.is_some_and(|it| it.is_participant) && directory == origin.directory;
         match envelope.message {
+            // The first election is among the participants, and needs the verdict to proceed.
             Message::RequestVote { last: LogPosition::ZERO, .. }
             | Message::RequestVoteReply { .. } => {
                 is_participant && state.verdict == BootstrapVerdict::Proceed
             }
-            // An empty log may have taken the place of one whose files were lost.
+            // This candidate has entries. An empty log that has not voted may have taken the place
+            // of a log whose files were lost, so even the verdict to follow allows no such vote.
             Message::RequestVote { .. } if !state.may_have_voted(envelope.to) => is_participant,
             _ => is_participant || matches!(state.verdict, BootstrapVerdict::Follow(_)),
         }
     }
 
-    /// From now on the node votes only if a log names its directory.
+    /// Makes the node wait to be added. From then on it votes only if a log names its directory.
     fn join_instead(&mut self, why: Joining) {
         let Some(state) = &mut self.group_bootstrap else { return };
         state.verdict = BootstrapVerdict::Join(why);
@@ -268,7 +295,8 @@ impl Driver {
             let (node, group) = (self.identity.id, self.group);
             tracing::warn!(%node, "the group exists already: waits to be added to it");
             self.bootstrap.joined = true;
-            self.superseded = None; // All that the log takes from now on is of the older lineage.
+            // A joined log gets the entries of the older lineage, so nothing supersedes it.
+            self.superseded = None;
             self.wal.mark_joined();
             self.node.mark_joined();
             self.identity.update_admission(|admission| admission.mark_joined(group));

@@ -1,25 +1,27 @@
-//! A number can have several lineages, each with its cluster id: after a restore, or if a node with a
-//! new disk has bootstrapped it again. Two rules keep them apart, for `start` and for the groups of
-//! a host.
+//! A *lineage* is the log that one bootstrap or one restore begins, with its own cluster id. A
+//! group can come to have several lineages: after a restore, or if a node with a new disk
+//! bootstraps the group again. This file keeps them apart.
 //!
-//! - **A report of an older lineage stops a younger one, whenever it arrives and whoever brings it.** A
-//!   lineage in which an earlier directory had this node's number is older than any that this
-//!   directory has bootstrapped.
-//! - **What a host remembers of a deleted log binds it only in that log's lineage.** The node
-//!   gets its losses for each lineage, and chooses among them.
+//! A *directory* is the random id of a node's data directory. If a node's id has had another
+//! directory before, that directory is the node's *predecessor*. A peer *reports* its lineage in
+//! every handshake and every update of members, even if this node refuses the peer.
 //!
-//! The cases of the first rule:
+//! **A report of an older lineage stops a younger one, whenever it arrives and whoever brings it.**
 //!
-//! - Every handshake and every update of members is a report, also from a peer that is refused.
-//! - Say that this node has bootstrapped a lineage. Another lineage is older if this node's number
-//!   had another directory there, or if such a directory has bootstrapped it.
-//! - A new node that is its own only member also stops for a lineage that merely lists its number.
-//! - A lineage that an operator has joined or restored is never stopped that way. Nor is a cluster
-//!   of `start` that has had several members: its name is often used again on purpose.
-//! - The node stores the verdict as a marker file before it reports it (`stored_verdict.rs`).
-//! - A node of `start` stores that marker only if the peer has called it. If the peer has merely
-//!   refused this node's own call, it may be a stranger at a member's address: the node stops, but
-//!   may start again. A restored node stores no marker either.
+//! - Say that this node has bootstrapped a lineage. Another lineage is older if a predecessor of
+//!   this node was a member of it, or has bootstrapped it.
+//! - In group 0, a new node that is its own only member also stops for a lineage that merely lists
+//!   its id. Group 0 is the group of a node that runs a single group.
+//! - A lineage that an operator has joined or restored is never stopped that way. Nor is a group 0
+//!   that has had several members.
+//! - Before the node tells why it stops, it stores a marker file, `superseded`, so that a restart
+//!   stops too (`stored_verdict.rs`). `bootstrap.rs` has two exceptions: the peer may be a stranger
+//!   at a member's address, or this node was restored.
+//!
+//! **A deleted log binds its successor only in the deleted log's lineage.** A node that has lost
+//! entries neither campaigns nor votes for a shorter log until it has them again. The position of
+//! the last such entry is a *loss*. Deleting a log leaves a *tombstone* with a loss for each
+//! lineage. The Raft node gets all of them, and keeps the loss of the lineage that it joins.
 
 use std::sync::OnceLock;
 
@@ -29,7 +31,7 @@ use raft_wal::Tombstone;
 use super::Driver;
 use crate::error::Fatal;
 
-/// The promises of the logs that were deleted before this one.
+/// What a log inherits from the logs of its group that this host has deleted before.
 pub(crate) struct Inheritance {
     pub(crate) tombstone: Tombstone,
     /// The last entry that this log has lost itself. Set only if the log joins its group.
@@ -37,7 +39,8 @@ pub(crate) struct Inheritance {
 }
 
 impl Inheritance {
-    /// Leaves in `restored` the loss that binds the node in every lineage, and returns the others.
+    /// Sets `restored.lost` to the loss that binds the node in every lineage. Returns the losses
+    /// that bind it in one lineage, each with that lineage's cluster id.
     pub(crate) fn split_losses(&self, restored: &mut Restored) -> Vec<(DirectoryId, LogPosition)> {
         let Some(&own) = self.own_loss.get() else { return Vec::new() };
         let (in_any, by_lineage) = self.tombstone.losses();
@@ -47,7 +50,8 @@ impl Inheritance {
 }
 
 impl Driver {
-    /// Repeats the verdict of an earlier run. The bootstrap does that for an empty log.
+    /// Stops the node if an earlier start has stored the marker file. For an empty log, the group's
+    /// bootstrap reads the marker instead. `by` is the peer that has reported the older lineage.
     pub(super) fn stop_if_superseded(&self) -> Result<(), Fatal> {
         match self.superseded.as_ref().and_then(|it| it.by) {
             Some(by) if self.group_bootstrap.is_none() => Err(self.older_lineage(by)),
@@ -55,32 +59,41 @@ impl Driver {
         }
     }
 
+    /// Stops the node if it has bootstrapped its lineage, and a peer has reported an older one.
     pub(super) fn stop_if_younger_lineage(&self) -> Result<(), Fatal> {
         let (members, id) = (self.node.membership(), self.identity.id);
         let is_alone = members.voters() == [id] && !members.is_joint();
+        // A single voter records no cluster id in its log. Its directory serves as that id.
         let cluster_id = match self.node.cluster_id().or(members.cluster()) {
             None if is_alone => self.identity.directory_id(),
             recorded => recorded,
         };
         let Some(own) = cluster_id else { return Ok(()) };
-        // An operator has chosen a lineage that was joined or restored. An empty log has none yet.
+
+        // A lineage that was joined or restored is an operator's choice, and so is never stopped.
+        // An empty log has no lineage yet.
         let is_empty = self.node.last() == LogPosition::ZERO;
         let is_bootstrapped_here = !self.bootstrap.joined && !own.is_restored() && !is_empty;
-        // The name of a cluster is often used again on purpose, and group 0 with it. So a node that is left
-        // over from the old cluster cannot stop one that has had several members.
+        // Operators often give a new cluster the name of an old one, and both have a group 0. A
+        // node that is left over from the old cluster must not stop a new cluster that has had
+        // several members. The log has this node's directory only if it has had several.
         let is_group_zero = self.group.0 == 0;
         let is_established = is_group_zero && (!is_alone || members.directory(id).is_some());
         if !is_bootstrapped_here || is_established {
             return Ok(());
         }
+
+        // Each of these lineages has a predecessor of this node, or at least lists this node's id.
         let mut lineages = self.identity.peer_reports.lineages(self.group).into_iter();
-        // A new lone node that a cluster merely lists was meant to join it.
+        // In group 0 only a new single voter gets here. If a cluster lists that node, the node was
+        // meant to join the cluster.
         match lineages.find(|it| it.cluster != own && (it.has_predecessor || is_group_zero)) {
             Some(older) => Err(self.older_lineage(older.by)),
             None => Ok(()),
         }
     }
 
+    /// The error with which the node stops, because the peer `by` has an older lineage.
     pub(super) fn older_lineage(&self, by: NodeId) -> Fatal {
         if self.group.0 == 0 { Fatal::LostDirectory { by } } else { Fatal::OlderHistory { by } }
     }

@@ -1,12 +1,26 @@
-//! Quiescence: an idle group of a host has no timers and sends nothing. It relies on the host's
-//! [failure detector](crate::links::failure_detector) instead.
+//! Quiescence: a *host* is a process with many Raft groups, and an idle group of a host has no
+//! timers and sends nothing. In place of heartbeats, the group relies on the host's
+//! [failure detector](crate::links::failure_detector). That reports each peer's *presence*: down,
+//! up, or unmonitored if the peer sends no keepalives. The presence also changes when a peer
+//! reconnects, because messages may have been lost.
 //!
-//! | who | is idle while | wakes when |
-//! |---|---|---|
-//! | a follower | its log is committed, and its leader's host is up in the epoch of the last AppendEntries | that host is down or has reconnected, the leader resigns, a request does not reach it, or a member asks for votes |
-//! | a leader | no [handover](super::leadership) is near, and each peer is down, or has the whole log and has answered since the last disturbance and since its addition | a member's host comes or goes, or a member stops the group, suspects it, asks for votes or changes its eligibility |
+//! **A follower** is idle while its log is committed and it *trusts* its leader. Trust begins with
+//! an AppendEntries, and ends when:
 //!
-//! All of this concerns liveness only: reads and leases need heartbeats as ever.
+//! - the leader's presence changes;
+//! - the leader *resigns*, which is a notice that it has ceased to lead;
+//! - the follower *suspects* the leader, because a request has not reached the leader or a member
+//!   asks for votes.
+//!
+//! **A leader** is idle while no [handover](super::leadership) is near, and each peer that is up
+//! has the whole log and has answered since the last *disturbance*. A disturbance is a sign that a
+//! peer may need a heartbeat: its presence changes, it stops the group, or it asks for votes. A new
+//! member must also have answered since it was added. A follower also wakes the leader when it
+//! suspects the leader, or when its own eligibility to lead changes.
+//!
+//! A *turn* is one pass of the driver's event loop for this group. An idle group normally gets a
+//! turn only for an input. All of this concerns liveness only: reads and leases need heartbeats as
+//! ever.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -24,15 +38,16 @@ use crate::links::failure_detector::{PeerPresence, Presences};
 /// How often an idle group has a turn while the driver waits for something that does not wake it.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Each busy group of a host beyond the first few stretches the election timeout of all by this
-/// much. Otherwise thousands of elections at once would time out in each other's queues.
-/// The core's backoff cannot do that, because it acts only after an answer was late.
+/// Each busy group of a host beyond the first few lengthens the election timeout of all groups by
+/// this much. Otherwise thousands of elections at once would time out in each other's queues.
+/// The Raft node's own backoff cannot prevent that, because it acts only after an answer was late.
 const SLACK_PER_GROUP: Duration = Duration::from_micros(50);
 const BUSY_GROUPS_WITHOUT_SLACK: u32 = 16;
 
-/// After so long without a message, a leader's links may have become slow. Their first answers then get
-/// the second time, unless the failure detector has news.
+/// After so long without a message, a leader's links may have become slow.
 const LONG_SILENCE: Duration = Duration::from_secs(5);
+/// A leader that wakes after a long silence waits so long for answers before it steps down, unless
+/// the presence of a member changes.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of a host's groups whose timers run.
@@ -41,8 +56,10 @@ pub(crate) struct BusyGroups(Arc<AtomicU32>);
 
 pub(crate) struct Quiescence {
     detector: watch::Receiver<Presences>,
+    /// The detector's findings as of the start of this turn.
     presences: Presences,
     busy_groups: BusyGroups,
+    /// Whether this group is counted in `busy_groups`.
     is_busy: bool,
     /// How much longer than configured the timeouts are.
     pub(super) slack: Duration,
@@ -50,15 +67,16 @@ pub(crate) struct Quiescence {
     is_idle: bool,
     /// When the last message came.
     heard_at: Moment,
-    /// A leader must hear from its peers after this.
+    /// The last disturbance. A leader must hear from its peers after it, before it is idle again.
     disturbed_at: Moment,
-    /// The sender of the last AppendEntries, and its presence then.
+    /// The trusted leader, with its presence at its last AppendEntries.
     trusted: Option<(NodeId, PeerPresence)>,
-    /// The last leader that has resigned. Its entries may still arrive, on their own connection.
+    /// The last leader that has resigned, and up to which term. Its AppendEntries use another
+    /// connection, so they may arrive after the resignation. They must not restore the trust.
     resigned: Option<(NodeId, Term)>,
     /// The term that this node leads.
     leads: Option<Term>,
-    /// The last term that it has led, or 0.
+    /// The last term that this node has led, or 0 if it has led none.
     pub(super) last_led: Term,
     commit: LogIndex,
 }
@@ -83,7 +101,7 @@ impl Quiescence {
         }
     }
 
-    /// Returns whether the node has begun to [suspect](Self::suspect_leader) its leader.
+    /// Returns whether the node has begun to suspect its leader, and must ask it for a heartbeat.
     pub(super) fn on_message(
         &mut self,
         now: Moment,
@@ -106,7 +124,8 @@ impl Quiescence {
         false
     }
 
-    /// `leader` is the one that this node follows, with the term. Returns the same as `on_message`.
+    /// Returns whether the node has begun to suspect its leader, and must ask it for a heartbeat.
+    /// `leader` is the leader that this node knows, with its term.
     pub(super) fn on_notice(
         &mut self,
         now: Moment,
@@ -117,12 +136,14 @@ impl Quiescence {
             Notice::Resigned(peer, term) => self.on_resigned(now, peer, term, leader),
             Notice::PeerGone(peer) => self.disturb(now, peer),
             Notice::LeaderSuspected => return self.suspect_leader(),
+            // A follower's proposals have not reached this leader.
             Notice::Unreached(_) => self.disturbed_at = self.disturbed_at.max(now),
             Notice::PeerConnected(_) | Notice::Wake => {}
         }
         false
     }
 
+    /// `peer` says that it leads no term up to `up_to`. It sends 0 if it has never led.
     fn on_resigned(
         &mut self,
         now: Moment,
@@ -142,15 +163,16 @@ impl Quiescence {
         self.disturb(now, peer);
     }
 
-    /// Lets the election timer run until the next AppendEntries. If this returns true, the caller
-    /// must ask the leader for one.
+    /// Ends the trust, so that the election timer runs until the next AppendEntries. Returns
+    /// whether the leader was trusted. An idle leader sends nothing, so the caller must then ask it
+    /// for a heartbeat.
     fn suspect_leader(&mut self) -> bool {
         let was_trusted = self.trusted.is_some();
         self.trusted = None;
         was_trusted
     }
 
-    /// Returns the term if this node has ceased to lead it.
+    /// If this node has ceased to lead, returns the term that it led. The caller then resigns.
     pub(super) fn on_event(
         &mut self,
         now: Moment,
@@ -170,7 +192,9 @@ impl Quiescence {
             }
             Event::Committed { index } => {
                 self.commit = index;
-                // A voter that misses the commit index campaigns. A learner needs a heartbeat.
+                // A voter that misses the new commit index campaigns, and so wakes the leader. A
+                // learner cannot do that. So the leader stays awake until its peers have answered
+                // a later heartbeat.
                 if !members.learners().is_empty() {
                     self.disturbed_at = now.after(POLL_INTERVAL);
                 }
@@ -180,7 +204,7 @@ impl Quiescence {
         None
     }
 
-    /// The peer does not lead, and may need a heartbeat.
+    /// Notes a sign that `peer` does not lead, and may need a heartbeat.
     fn disturb(&mut self, now: Moment, peer: NodeId) {
         self.disturbed_at = self.disturbed_at.max(now);
         if self.trusted.is_some_and(|(leader, _)| leader == peer) {
@@ -229,19 +253,23 @@ impl Driver {
                 self.node.postpone_quorum_check(now.after(FIRST_ANSWER_TIMEOUT));
             }
         }
+
         if this.detector.has_changed().unwrap_or(false) {
             let before =
                 std::mem::replace(&mut this.presences, this.detector.borrow_and_update().clone());
             if self.node.membership().nodes().any(|id| before.of(id) != this.presences.of(id)) {
                 this.disturbed_at = this.disturbed_at.max(now);
+                // This cancels the postponement above, which is only for unchanged presences.
                 self.node.postpone_quorum_check(now);
             }
         }
     }
 
-    /// Decides whether the node is idle after this turn, and returns when its timer is due.
+    /// Decides whether the node is idle after this turn. Returns when the group needs its next
+    /// turn, or `None` if only an input has to wake it.
     pub(super) fn node_deadline(&mut self, now: Moment) -> Option<Moment> {
         let deadline = self.node.deadline();
+        // The leadership policy may need fresh answers of the voters, to choose a successor.
         let watches_voters = self
             .quiescence
             .as_ref()
@@ -249,9 +277,11 @@ impl Driver {
         let Some(this) = &mut self.quiescence else { return Some(deadline) };
         let is_unmonitored = |id| this.presences.of(id) == PeerPresence::Unmonitored;
         this.is_idle = match this.leads {
+            // This node leads.
             Some(_) if watches_voters => false,
             Some(_) if self.node.membership().nodes().any(is_unmonitored) => false,
             Some(_) => self.node.is_idle(this.disturbed_at, |id| this.is_down(id)),
+            // To a follower, a leader that it does not trust counts as down.
             None => self.node.is_idle(now, |id| !this.is_trusted(id)),
         };
         this.set_busy(!this.is_idle && deadline < Moment::FAR_FUTURE);
@@ -270,7 +300,8 @@ impl Driver {
             give_up_at,
             compaction,
             full_disk,
-            // An input, or the node's own timer, ends each wait of these.
+            // An idle group need not poll for these: an input or the Raft node's own timer ends
+            // each of their waits.
             output: _,
             proposals: _,
             reads: _,
@@ -286,6 +317,8 @@ impl Driver {
             naming_due: _,
             are_members_settled: _,
         } = &self.state;
+        // A leader records, or names, the id of each member's data directory in the log. It does
+        // not poll for a member that is down.
         let can_be_named = |id| id == self.identity.id || !this.is_down(id);
         self.leadership.needs_timer()
             || compaction.needs_timer(&self.wal)

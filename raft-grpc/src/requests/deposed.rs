@@ -1,7 +1,9 @@
 //! The wait for forwarded proposals, whose leader may be deposed meanwhile.
 //!
-//! A deposed leader that runs still answers, however slow its disk, its link or its state machine is.
-//! A dead one does not, and its connection takes seconds to show that. Receipts tell them apart.
+//! A deposed leader that is alive still answers, however slow its disk, its link or its state
+//! machine is. A dead leader never answers, and its connection takes seconds to show that.
+//! So this node pings a deposed leader, and gives up if no *receipt* comes back. A receipt is a
+//! small reply with which a peer confirms that bytes have arrived.
 
 use std::time::Duration;
 
@@ -13,29 +15,31 @@ use crate::error::Unknown;
 use crate::inbox::answers::Answers;
 use crate::inbox::pending::ProposalFailure;
 
-/// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
+/// Nearly all answers come within this time. Only a caller that waits longer watches for a change
+/// of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
 
 /// The bounds of the time for which a deposed leader may be silent.
 const GRACE_MIN: Duration = Duration::from_millis(500);
 const GRACE_MAX: Duration = Duration::from_millis(2500);
 
-/// A receipt leaves up to so long after its cause.
+/// A peer sends a receipt at most this long after the ping has arrived.
 const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 
-/// How long a deposed leader that runs may apply later than this node. Its state machine may hang.
+/// How much later than this node a deposed leader may apply the commands. The wait needs this
+/// limit, because a leader whose state machine hangs still sends receipts.
 const APPLY_LAG_MAX: Duration = Duration::from_secs(6);
 
 impl Requests {
-    /// Waits for the answers of `leader`, unless that was deposed and will not answer. Returns the
-    /// outcome of the commands that were sent and have no answer.
+    /// Waits for the answers of `leader`, unless it was deposed and will not answer. Returns the
+    /// error for the commands that were sent and have no answer. If all commands have an answer,
+    /// the returned value applies to none of them.
     pub(super) async fn await_forwarded(
         &self,
         leader: NodeId,
         answers: &Answers,
         deadline: Instant,
     ) -> Unknown {
-        // After a redirect, this node may still believe in the predecessor.
         let begun = Instant::now();
         let known_at_start = self.leadership.borrow().leader;
         let are_all_answered = answers.wait_until(deadline.min(begun + USUAL_WAIT)).await;
@@ -50,9 +54,11 @@ impl Requests {
                 _ = answers.wait_until(deadline) => return Unknown::Timeout,
                 Some(successor) = self.await_successor(leader, known_at_start) => successor,
             };
+            // Commands that have not left this node are in no log, so the successor may get them.
             answers.withdraw_queued(&ProposalFailure::NotLeader { hint: Some(successor) });
 
-            // The wait so far is an estimate of a round trip, because it mostly includes an election.
+            // A receipt needs a round trip. The wait so far is an estimate of a round trip, because
+            // it usually includes an election.
             let grace = (begun.elapsed() + RECEIPT_DELAY).clamp(GRACE_MIN, GRACE_MAX);
             tokio::select! {
                 biased;
@@ -64,7 +70,8 @@ impl Requests {
         .await
     }
 
-    /// The command may be slow everywhere, so the time counts from when this node has applied its log.
+    /// Returns `APPLY_LAG_MAX` after this node has applied its present log. The time does not count
+    /// before that, because a command may be slow on every node.
     async fn await_apply_lag_max(&self) {
         let last = self.status.borrow().raft.last.index;
         let mut applied = self.applied.clone();
@@ -72,7 +79,10 @@ impl Requests {
         sleep(APPLY_LAG_MAX).await;
     }
 
-    /// `None` if this node has ended.
+    /// Waits until this node knows a successor of `leader`. Returns `None` if this node has ended.
+    ///
+    /// If a redirect has led to `leader`, then `known_at_start` may still be its predecessor, which
+    /// must not pass for a successor. So the known leader has to change first.
     async fn await_successor(
         &self,
         leader: NodeId,

@@ -1,15 +1,17 @@
 //! Proposals on the caller's side. A single command is a batch of one.
 //!
-//! A batch goes to the leader in rounds, of which most batches need one. A round has one permit, one
-//! timer and one wake-up, whatever its length. Each command has its own entry and its own outcome.
+//! A batch goes to the leader in *rounds*: a round sends some commands together, and waits for all
+//! their answers. Most batches need one round. Whatever its length, a round costs one permit of the
+//! load shedder, one timer and one wake-up. Each command has its own log entry and its own outcome.
 //!
-//! **A command is open only while it is certainly in no log**, and only open commands are sent:
+//! A command is *open* until it has its final outcome, and then *closed*. Only open commands are
+//! sent. **A command stays open only while it is certainly in no log**, so none is applied twice:
 //!
 //! | the answer in a round | the command |
 //! |---|---|
 //! | "I do not lead" | stays open for the next leader |
-//! | `Busy` | stays open if another command of the round has got in, or if the batch takes several rounds |
-//! | any other, or none in time | has its outcome |
+//! | `Busy` | stays open if another command of the round was closed, or if the batch is long |
+//! | any other, or none in time | is closed |
 
 use std::time::Duration;
 
@@ -30,7 +32,8 @@ use crate::inbox::pending::{
 use crate::telemetry::node_facts::{self, Fact};
 use crate::telemetry::trail;
 
-/// A round ends at these limits, so that it fits into each queue on its way, and into one turn.
+/// A round ends at these limits, so that it fits into each queue on its way, and the leader can
+/// take all of it in one turn of its event loop.
 const ROUND_COMMANDS_MAX: usize = 4096;
 const ROUND_BYTES_MAX: u64 = 4 << 20;
 
@@ -38,7 +41,7 @@ const ROUND_BYTES_MAX: u64 = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct Submission {
     pub(crate) command: Bytes,
-    /// True at any time: while the command is open, this is a [`NotApplied`].
+    /// The outcome if the batch ended at this moment. For an open command it is a [`NotApplied`].
     pub(crate) outcome: Result<Applied, ProposeError>,
     is_open: bool,
 }
@@ -59,7 +62,8 @@ fn open_in(batch: &[Submission]) -> impl Iterator<Item = &Bytes> {
     batch.iter().filter(|submission| submission.is_open).map(|submission| &submission.command)
 }
 
-/// The sizes of the commands that the next round may have.
+/// The sizes of the commands that the next round may have. The first command is always among them,
+/// however large it is.
 fn next_sizes(batch: &[Submission], commands_max: usize) -> impl Iterator<Item = u64> {
     let mut total = 0;
     open_in(batch).take(commands_max).map(|command| entry_bytes(command)).take_while(move |bytes| {
@@ -69,8 +73,11 @@ fn next_sizes(batch: &[Submission], commands_max: usize) -> impl Iterator<Item =
     })
 }
 
-/// The most commands of a round, after one that has closed so many in that time. A queue on the way may
-/// be shorter than a round, and a round that runs out of time leaves its commands in doubt.
+/// The most commands that the next round may have, if the last round has closed `closed` commands
+/// in the time `took`.
+///
+/// The size follows `closed`, because a queue on the way may hold less than a full round. It
+/// shrinks after a slow round, because a timeout leaves the outcome of all its commands unknown.
 fn next_round_size(closed: usize, took: Duration, timeout: Duration) -> usize {
     let size = if took < timeout / 4 {
         2 * closed
@@ -85,10 +92,13 @@ fn next_round_size(closed: usize, took: Duration, timeout: Duration) -> usize {
 /// What the answers of one round mean for the commands that are still open.
 #[derive(Default)]
 struct Round {
+    /// The applied bytes and the timeouts, for the load shedder.
     tally: Tally,
     /// How many commands have got their outcome.
     closed: usize,
+    /// Whether any command was refused with `Busy`.
     is_busy: bool,
+    /// Whether any answer was "I do not lead".
     is_redirected: bool,
     /// The node that may lead instead.
     hint: Option<NodeId>,
@@ -148,6 +158,7 @@ impl Requests {
         if let Err(why) = self.accepts.check(command) {
             submission.close(Err(why.into()));
         } else if self.link.layer.get().is_some_and(|layer| (layer.refuses)(command)) {
+            // A typed state machine may refuse further commands.
             submission.close(Err(NotApplied::UnknownCommand.into()));
         }
         submission
@@ -156,7 +167,8 @@ impl Requests {
     /// Gives each open command its outcome. The timeout begins again after each round that has
     /// applied a command in time, so a batch may have any length.
     pub(crate) async fn propose_all(&self, batch: &mut [Submission], timeout: Duration) {
-        // The beginning of the batch's last part, so that the latency of a long batch is that of a part.
+        // `send_in_rounds` moves this moment whenever the timeout begins again. So the latency that
+        // is recorded for a long batch is that of its last part.
         let mut begin = Instant::now();
         let bytes = batch.iter().map(|submission| submission.command.len()).sum();
         let trail = trail::proposal_span(self.id, batch.len(), bytes);
@@ -173,12 +185,14 @@ impl Requests {
 
         self.report_outcomes(batch, &trail, begin.elapsed());
         if batch.iter().all(|submission| submission.outcome.is_err()) {
-            // A refusal may come without any wait. A caller that retries at once would then keep
-            // its thread for ever from the tasks that could end the overload.
+            // A refusal may come without any wait. A caller that retries at once would then never
+            // yield its thread to the tasks that could end the overload.
             tokio::task::coop::consume_budget().await;
         }
     }
 
+    /// Reports the outcomes to the metrics and to the span `trail`. Also replaces `ShuttingDown` by
+    /// the more exact `LogMissing`, if that is why the node has stopped.
     fn report_outcomes(&self, batch: &mut [Submission], trail: &Span, took: Duration) {
         for Submission { command, outcome, .. } in &mut *batch {
             if let Err(ProposeError::NotApplied(why)) = outcome {
@@ -193,7 +207,8 @@ impl Requests {
         trail::log_answered(trail, outcomes.map(|outcome| outcome.map(|applied| applied.position)));
     }
 
-    /// Ends when no command is open, or with the error of all that still are.
+    /// Sends rounds until no command is open. An error is the outcome of all commands that are
+    /// still open. `begin` is the start of the timeout, and moves when the timeout begins again.
     async fn send_in_rounds(
         &self,
         mut rest: &mut [Submission],
@@ -202,9 +217,11 @@ impl Requests {
     ) -> Result<(), ProposeError> {
         let _in_flight = self.begin_request()?;
         let mut deadline = deadline_after(*begin, timeout);
+        // A long batch is one that is known to need several rounds. It waits out a `Busy`.
         let mut is_long = rest.len() > ROUND_COMMANDS_MAX;
         let mut commands_max = ROUND_COMMANDS_MAX;
         let mut pause = PAUSE_MIN;
+        // The node that the last round has named as the leader, if it is to be asked next.
         let mut redirected = None;
 
         while let Some(first_open) = rest.iter().position(|submission| submission.is_open) {
@@ -214,6 +231,7 @@ impl Requests {
                 None => self.wait_for_leader(deadline).await?,
             };
             let round = match self.send_round(leader, rest, commands_max, *begin, deadline).await {
+                // This node's load shedder has refused the round.
                 Err(NotApplied::Busy) if is_long => Round { is_busy: true, ..Round::default() },
                 round => round?,
             };
@@ -222,6 +240,7 @@ impl Requests {
             }
 
             let now = Instant::now();
+            // Progress restarts the timeout.
             if round.tally.applied_bytes > 0 && now < deadline {
                 // A node that stops waits for its requests, so a long batch must not go on.
                 self.refuse_if_stopping()?;
@@ -235,7 +254,8 @@ impl Requests {
                 return Err(NotApplied::Timeout.into());
             } else if round.is_redirected {
                 sim::probe("a proposal meets a node that does not lead");
-                // Follows one hint at once, but no second one: if two nodes name each other, both lag.
+                // A hint is followed at once. A second hint in a row is not: if two nodes name each
+                // other as the leader, both are out of date.
                 let may_follow =
                     redirected.is_none() && now < deadline && round.hint != Some(leader);
                 redirected = if may_follow { round.hint } else { None };
@@ -244,7 +264,8 @@ impl Requests {
                     Box::pin(self.back_off(&mut pause, deadline)).await?;
                 }
             } else if round.is_busy && round.closed == 0 {
-                // Another long batch may fill a queue with one round. A short request is shed at once.
+                // A long batch waits for room, because a single round of another long batch may
+                // have filled a queue. A short batch fails at once, to shed load.
                 if !is_long || now + pause >= deadline {
                     return Err(NotApplied::Busy.into());
                 }
@@ -255,6 +276,7 @@ impl Requests {
             } else if now >= deadline {
                 return Err(NotApplied::Timeout.into());
             } else {
+                // The round has closed some commands, and the next round takes the rest.
                 redirected = None;
             }
         }
@@ -281,6 +303,7 @@ impl Requests {
                 command: command.clone(),
                 waiter: Waiter::Local(answers.sender(place)),
             });
+        // The error for the commands that may be in a log, and get no answer.
         let unanswered = if leader == self.id {
             self.inbox.push_proposals(proposals);
             answers.wait_until(deadline).await;

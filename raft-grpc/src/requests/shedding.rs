@@ -1,12 +1,21 @@
 //! Load shedding: a proposal that would time out in the queue is refused before it enters.
 //!
-//! Replicating it would serve nobody, leave its outcome unknown, and make the next ones late too.
-//! The queue is judged from outside, by how fast this node's proposals leave it. That covers a slow
-//! link, disk or state machine alike, at the leader and at a follower that forwards.
+//! Replicating such a proposal would serve nobody, leave its outcome unknown, and make the next
+//! proposals late too. The *queue* is all proposals of this node that wait for an answer, wherever
+//! they wait. It is judged by how fast proposals leave it. That covers a slow link, disk or state
+//! machine alike, at the leader and at a follower that forwards.
 //!
-//! A slow sync or round trip looks like such a queue, but serves all waiting proposals at once. So
-//! only a timeout or a lagging state machine starts shedding. Even then one batch may wait, unless
-//! the state machine lags. An outage says nothing about the capacity after it.
+//! - The *budget* of a proposal is the time that is left until its deadline.
+//! - A *sample* is the latency of a proposal, with the bytes that were applied meanwhile. The last
+//!   sample gives the rate from which the wait of a new proposal is predicted.
+//! - A delay is *standing* if it exceeds a quarter of the budget. It indicates a standing queue,
+//!   which unlike a burst does not drain by itself.
+//! - A *batch* is so few bytes that one round trip and one sync serve them all.
+//!
+//! A slow sync or round trip looks like a standing queue, but serves all waiting proposals at once.
+//! So only a timeout or a lagging state machine starts shedding. Even then one batch may wait,
+//! unless the state machine lags. An *outage*, a time without a leader, says nothing about the
+//! capacity after it.
 //!
 //! | situation | the caller sees |
 //! |---|---|
@@ -25,16 +34,16 @@ use tokio::time::Instant;
 
 use crate::error::NotApplied;
 
-/// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
-/// been the cause, so a sample from an earlier one counts as at least this many bytes, unless
-/// late answers have measured the capacity.
+/// Overload can cause elections, so a new leader inherits the last sample. But the old leader may
+/// itself have been the cause of the delay. So an inherited sample counts as at least this many
+/// bytes, unless late answers have measured a lower capacity.
 const INHERITED_BYTES_MIN: u64 = 64 << 10;
 
-/// So many bytes take hardly longer to send and to sync than one proposal does.
+/// The largest batch. So many bytes take hardly longer to send and to sync than one proposal does.
 const BATCH_BYTES: u64 = 64 << 10;
 
-/// For this long after a standing queue, a short one counts as the effect of shedding. Otherwise all
-/// who were refused would be admitted at once.
+/// How long a delay is remembered. Shedding shortens the queue. If the short queue ended the
+/// shedding, all callers that were refused would be admitted at once.
 const HYSTERESIS: Duration = Duration::from_secs(10);
 
 /// Admits or refuses the proposals of one node.
@@ -45,26 +54,28 @@ pub(crate) struct LoadShedder(Mutex<ProposalQueue>);
 struct ProposalQueue {
     /// The bytes of the proposals that wait for answers from the present leader.
     waiting: u64,
-    /// The bytes of all that were applied.
+    /// The bytes of all proposals that were applied so far.
     applied: u64,
     /// Where the last proposal went, unless there has been no leader since.
     leader: Option<NodeId>,
     /// Counts the changes of `leader`.
     epoch: u64,
-    /// Whether a proposal to that leader has succeeded.
+    /// Whether a proposal has succeeded in this epoch.
     has_succeeded: bool,
+    /// The latest sample. Without a sample, every proposal is admitted.
     last: Option<LatencySample>,
-    /// The bytes that were applied while the last applied proposal waited, if it was late. A
-    /// leader that hangs leaves no such measure.
+    /// The capacity, as measured by the last applied proposal: the bytes that were applied while it
+    /// waited. `None` unless that proposal was late, so a leader that hangs leaves no measurement.
     capacity_bytes: Option<u64>,
-    /// The latencies of queues that were too long for some budget.
+    /// The latencies of the samples that have shown overload to some caller.
     congestion: RecentDelays,
     /// How long committed entries have waited for the state machine.
     apply_lag: RecentDelays,
     /// A commit index that the state machine has not reached, and when it was seen.
     unapplied: Option<(LogIndex, Instant)>,
-    /// What passes as one batch. It is a congestion window, because a narrow link or another node's
-    /// state machine may be too slow for [`BATCH_BYTES`]: timeouts halve it, timely answers restore it.
+    /// The present size of a batch. A narrow link or another node's state machine may be too slow
+    /// for [`BATCH_BYTES`]. So this works like a congestion window: each timeout halves it, and
+    /// timely answers restore it.
     batch_bytes: u64,
 }
 
@@ -75,8 +86,11 @@ pub(crate) struct ApplyProgress {
     pub(crate) applied: LogIndex,
 }
 
-/// A sliding-window maximum: each delay is shorter than the one before it, and expires later. So
-/// impatient callers neither end nor prolong what protects the others.
+/// The longest delay of the last `HYSTERESIS`, as a sliding-window maximum. Each element is a delay
+/// and the moment at which it expires. It is shorter than the element before it, and expires later.
+///
+/// Each delay expires separately, because budgets differ. The short delays that shed impatient
+/// callers must neither replace nor prolong a long delay that sheds patient callers.
 #[derive(Debug, Default)]
 struct RecentDelays(VecDeque<(Duration, Instant)>);
 
@@ -100,19 +114,20 @@ pub(crate) struct Tally {
 pub(crate) struct Permit<'a> {
     shedder: &'a LoadShedder,
     epoch: u64,
-    /// At least one.
+    /// The number of proposals, which is at least one.
     commands: usize,
     bytes: u64,
     begun: Instant,
     budget: Duration,
+    /// The queue's `applied` at admission.
     applied_before: u64,
     /// Whether an outage has taken much of the caller's time.
     is_from_outage: bool,
 }
 
 impl LoadShedder {
-    /// Admits proposals of these sizes, up to the first that is expected to miss its deadline. So a
-    /// batch gets as far as its commands would one by one.
+    /// Admits proposals of these sizes, up to the first that is expected to miss its deadline. So
+    /// as many get in as if they had come one by one. Fails with `Busy` if none gets in.
     pub(crate) fn admit(
         &self,
         leader: NodeId,
@@ -128,6 +143,7 @@ impl LoadShedder {
         if queue.leader != Some(leader) {
             queue.begin_epoch(leader);
         }
+        // A sample that is older than its own latency is dropped once the queue has drained.
         let is_sample_stale = queue.last.is_some_and(|last| begun > last.taken + last.latency);
         if is_sample_stale && queue.waiting == 0 && !is_congested {
             queue.last = None;
@@ -167,6 +183,8 @@ impl LoadShedder {
 }
 
 impl ProposalQueue {
+    /// Starts to count for a new leader. What was measured under the old leader is kept only during
+    /// congestion.
     fn begin_epoch(&mut self, leader: NodeId) {
         self.leader = Some(leader);
         self.epoch += 1;
@@ -180,7 +198,8 @@ impl ProposalQueue {
         }
     }
 
-    /// Every commit leaves the state machine behind for a moment, so only the time counts.
+    /// Measures how long a commit index waits to be applied. Every commit leaves the state machine
+    /// behind for a moment, so the number of unapplied entries would say nothing.
     fn observe_state_machine(&mut self, progress: ApplyProgress, now: Instant) {
         let ApplyProgress { commit, applied } = progress;
         self.apply_lag.expire(now);
@@ -193,7 +212,8 @@ impl ProposalQueue {
         }
     }
 
-    /// More than the capacity would flood a narrow link, and cost the new leader its role too.
+    /// Adapts a sample of an earlier leader for the present one. Its bytes are never raised above
+    /// the measured capacity: that would flood a narrow link, and depose the new leader too.
     fn inherited(&self, sample: LatencySample) -> LatencySample {
         let bytes_min = match self.capacity_bytes {
             Some(capacity) => capacity.min(INHERITED_BYTES_MIN),
@@ -206,23 +226,28 @@ impl ProposalQueue {
         !self.congestion.longest().is_zero()
     }
 
+    /// Whether the waiting proposals and `bytes` more fit into one batch. That exempts a proposal
+    /// from shedding, except while the state machine lags.
     fn is_one_batch_with(&self, bytes: u64, budget: Duration) -> bool {
         self.waiting + bytes <= self.batch_bytes && !is_standing(self.apply_lag.longest(), budget)
     }
 
-    /// Whether the queue is too long for this budget. An empty one never is, so there are always
-    /// new samples.
+    /// Whether the queue is too long for this budget. An empty queue never is, so there are always
+    /// new samples. If the last sample shows overload, this also records it in `congestion`.
     fn is_too_long(&mut self, budget: Duration) -> bool {
         let Some(LatencySample { latency, bytes, taken }) = self.last else { return false };
-        // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
+        // At the sample's rate, the expected wait is `latency * waiting / bytes`. It may take two
+        // thirds of the budget. Both sides of that comparison are multiplied by `3 * bytes`.
         let needed = latency.as_micros() * u128::from(self.waiting);
         if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
             return false;
         }
-        // Only a standing queue shows the capacity. Without one, a sample shows the demand.
+
+        // The sample's rate is the capacity only if a queue was standing. Otherwise the rate may be
+        // low merely because callers have sent little.
         let shows_capacity =
             is_standing(self.congestion.longest().max(self.apply_lag.longest()), budget);
-        // Equal timeouts leave slightly different budgets at admission.
+        // 95% is enough, because equal timeouts leave slightly different budgets at admission.
         let would_time_out = latency >= budget / 20 * 19;
         if (shows_capacity || would_time_out) && is_standing(latency, budget) {
             self.congestion.record(latency, taken);
@@ -260,8 +285,9 @@ impl Permit<'_> {
         self.commands
     }
 
-    /// Notes since when the proposals have looked for a leader. A short wait does not count, because
-    /// overload may cause one election after the other, and must still be noticed.
+    /// Notes that the proposals have looked for a leader since `begin`. A long search marks them as
+    /// coming from an outage. A short search does not, because overload may cause one election
+    /// after the other, and must still be noticed.
     pub(crate) fn waiting_since(mut self, begin: Instant) -> Self {
         self.is_from_outage = is_standing(self.begun.saturating_duration_since(begin), self.budget);
         self
@@ -272,7 +298,8 @@ impl Permit<'_> {
         let latency = self.begun.elapsed();
         let mut queue = lock(&self.shedder.0);
         let is_current = queue.epoch == self.epoch;
-        // A proposal to an earlier leader may have met an outage, so it only confirms known congestion.
+        // A proposal to an earlier leader may have been slow because of an outage. So it counts
+        // only to confirm known congestion, and only until a proposal to the new leader succeeds.
         if !is_current && (queue.has_succeeded || !queue.is_congested()) {
             return;
         }
@@ -286,24 +313,29 @@ impl Permit<'_> {
                 queue.capacity_bytes = Some(queue.applied - self.applied_before);
             } else {
                 queue.capacity_bytes = None;
+                // Only timely answers grow the batch. If it grew until the next timeout, it would
+                // fill a narrow link with entries whose callers have given up.
                 queue.batch_bytes = (queue.batch_bytes + applied_bytes).min(BATCH_BYTES);
             }
         }
 
-        // A timeout shows that the queue is at least that slow. But all that have waited through an
-        // outage arrive at once, and with little time left. One far below the last sample says nothing.
+        // A timeout shows that the queue is at least that slow, with two exceptions. Proposals that
+        // have waited through an outage arrive all at once, and with little time left. And the
+        // timeout of an impatient caller, far below the last sample's latency, adds no knowledge.
         let is_outage_to_blame = self.is_from_outage && !queue.is_congested();
         let is_far_below_sample = queue.last.is_some_and(|last| latency <= last.latency / 2);
         let shows_slowness = timeouts > 0 && !is_outage_to_blame && !is_far_below_sample;
         if shows_slowness && is_current {
+            // Each timeout halves the batch.
             queue.batch_bytes = queue.batch_bytes.unbounded_shr(timeouts);
         }
         if !has_applied && !shows_slowness {
             return;
         }
 
-        // A timeout shows only that one proposal takes longer, not that nothing moves. For a large
-        // one, it shows no high rate either.
+        // A timeout shows that one proposal takes longer than this, not that the rate is zero. So
+        // the sample counts at least the bytes of one proposal. Those are capped, because the
+        // timeout of a large proposal is no evidence of a high rate.
         let one_proposal = (self.bytes / self.commands as u64).min(INHERITED_BYTES_MIN);
         let bytes = (queue.applied - self.applied_before).max(one_proposal);
         let sample = LatencySample { latency, bytes, taken: self.begun + latency };

@@ -1,10 +1,19 @@
-//! Whether an initial member may take part in the first election of its group. The first row that
-//! applies decides. A *participant* has had an empty log with the same initial members while this
-//! node asked.
+//! Whether an initial member with an empty log may take part in the first election of its group.
+//!
+//! The group may exist already. A second bootstrap would then begin a second *lineage*: another log
+//! for the same group. So the node asks all *hosts*, the processes that run groups, about it.
+//!
+//! - A *participant* is a host that has answered with an empty log and the same initial members.
+//! - A *directory* is the random id of a host's data directory. A leader records, or *names*, the
+//!   directory of each member in the log.
+//! - A *replacement* is a node with a new directory under an old node id. It lacks the votes and
+//!   entries of its *predecessor*, so it must join as a new member.
+//!
+//! The first row that applies to any host decides:
 //!
 //! | row | a host answers | verdict |
 //! |--:|---|---|
-//! | 1 | it runs the group, with other voters, or with another directory under this node's number | join |
+//! | 1 | it runs the group, with other voters, or with another directory under this node's id | join |
 //! | 2 | it runs the group without this node's directory, is no participant, and this node may be a replacement | join |
 //! | 3 | it runs the group, and is no participant | follow if it names this node's directory; else wait until it does |
 //! | 4 | it has deleted or stopped the group, or its first answer is pending | wait |
@@ -12,7 +21,7 @@
 //! | 6 | all initial members are participants, and have answered again since the last of them arrived | proceed |
 //! | 7 | anything else | wait |
 //!
-//! A log that has voted already is exempt from row 2, and follows.
+//! A log that has voted already is exempt from row 2, and follows in row 3.
 //!
 //! A host that is no initial member and cannot be reached blocks nothing, because retired hosts
 //! stay known. So a second lineage needs initial members that all have never had the group, or have
@@ -27,10 +36,13 @@ use crate::status::{FoundingWait, Joining};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BootstrapVerdict {
+    /// The node may vote and campaign in the first election.
     Proceed,
-    /// Takes entries from a leader, but votes only when it has some.
+    /// This host has the group. The node takes entries from a leader, but votes only once it has
+    /// entries.
     Follow(NodeId),
     Wait(FoundingWait),
+    /// The node must be added to the existing group.
     Join(Joining),
 }
 
@@ -38,9 +50,10 @@ pub(super) enum BootstrapVerdict {
 pub(super) struct BootstrapView<'a> {
     pub(super) id: NodeId,
     pub(super) directory: Option<DirectoryId>,
-    /// Whether another log of this directory has joined its group.
+    /// Whether this host has joined any other group with this directory. The directory may then be
+    /// a replacement.
     pub(super) has_joined: bool,
-    /// Whether this very log has voted in the group. Its candidate may need it again.
+    /// Whether this very log has voted in the group. The candidate may need that vote again.
     pub(super) has_voted: bool,
     pub(super) initial_members: &'a Membership,
     pub(super) answers: &'a BTreeMap<NodeId, HostAnswer>,
@@ -53,6 +66,7 @@ impl BootstrapView<'_> {
             return BootstrapVerdict::Join(why);
         }
 
+        // Row 3.
         let mut first_with_group = None;
         for (host, answer) in answers() {
             if let GroupState::Exists(members) = &answer.state
@@ -74,6 +88,8 @@ impl BootstrapView<'_> {
             return BootstrapVerdict::Wait(why);
         }
 
+        // Rows 6 and 7. A member is unconfirmed if it was last asked before the last participant
+        // arrived. It may have gone since.
         if let Some(member) = self.missing_members().next() {
             return BootstrapVerdict::Wait(FoundingWait::MissingFounder(member));
         }
@@ -92,9 +108,11 @@ impl BootstrapView<'_> {
         self.initial_members.nodes().filter(move |&id| id != self.id && presence_of(id) == presence)
     }
 
-    /// Whether only a new inquiry can end the wait. An initial member's earlier directory may have
-    /// voted since the others have answered, so its new one is no participant in this inquiry. No
-    /// trace of the group may be forgotten with it.
+    /// Whether this node must forget all answers and ask anew, to end its wait.
+    ///
+    /// That is so if an initial member has answered from two directories. The earlier directory may
+    /// have voted after the other hosts answered, so the new directory cannot be a participant
+    /// among these answers. But answers that show a trace of the group must never be forgotten.
     pub(super) fn waits_for_replaced_member(&self) -> bool {
         let is_replaced = |id| self.answers.get(&id).is_some_and(|it| it.is_replaced);
         let has_trace = |it: &HostAnswer| {
@@ -118,6 +136,7 @@ impl BootstrapView<'_> {
         }
         let has_changed = members.voters() != self.initial_members.voters() || members.is_joint();
         let has_taken_part = answer.is_participant || self.has_voted;
+        // Nothing proves that this directory is the one with which the group began.
         let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement();
         if has_changed || is_unproven { Some(Joining::NewMember) } else { None }
     }
@@ -143,6 +162,7 @@ impl BootstrapView<'_> {
     }
 
     fn may_be_replacement(&self) -> bool {
+        // A witness is what an answer says about the answering host itself.
         let mut witnesses = self.answers.values().filter_map(|it| it.witness);
         self.has_joined || witnesses.any(|it| it.knows_predecessor)
     }

@@ -1,13 +1,17 @@
-//! A state machine is judged by comparison, whether it is slow, hangs or restores a snapshot.
+//! Finds out whether this node's state machine lags behind those of the other voters, be it slow,
+//! hung, or busy restoring a snapshot. A leader that lags gives up its role.
 //!
-//! That it takes long is no reason to give way, because the entries may be slow everywhere. The
-//! reason is that another voter has applied them, and this node stays behind.
+//! A long time to apply proves nothing, because the entries may be slow on every node. So this node
+//! takes its commit index as a *goal*, and compares. If another voter reaches the goal first, this
+//! node gets as much extra time as that voter needed. If that time runs out, the goal is *missed*,
+//! and this node is *overtaken*.
 
 use std::time::Duration;
 
 use raft_core::{Instant as Moment, LogIndex, Status};
 
-/// After a hang that all nodes shared, writes wait at most so many stall timeouts for this one.
+/// The most extra time, in stall timeouts. The least is one stall timeout. Without this limit, a
+/// long hang that all nodes shared would let writes wait as long again for this node alone.
 const STALL_TIMEOUTS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
@@ -22,6 +26,7 @@ pub(super) struct ApplyLag {
 #[derive(Clone, Copy, Debug)]
 struct ApplyTarget {
     index: LogIndex,
+    /// When it became the goal.
     since: Moment,
     /// When another voter was first seen to have reached it.
     overtaken_at: Option<Moment>,
@@ -33,7 +38,7 @@ impl ApplyLag {
         self.is_overtaken
     }
 
-    /// How far a voter must be, to be better than this node.
+    /// The index that a voter must have applied, to be a better leader than this node.
     pub(super) fn goal(&self) -> Option<LogIndex> {
         self.goal.map(|goal| goal.index)
     }
@@ -42,6 +47,7 @@ impl ApplyLag {
         self.others_applied = self.others_applied.max(index);
     }
 
+    /// `stall_timeout` is the time after which a lack of progress counts as a stall.
     pub(super) fn observe(&mut self, now: Moment, status: &Status, stall_timeout: Duration) {
         let others_applied = std::mem::take(&mut self.others_applied);
         let has_backlog = status.applied < status.commit;
@@ -49,9 +55,11 @@ impl ApplyLag {
             && reached.index <= status.applied
         {
             self.goal = None;
-            // A slow node reaches each goal in the end, and is further behind by then.
+            // A slow node reaches each goal in the end, and is further behind by then. So it stays
+            // overtaken until it reaches a goal in time, or has applied all that is committed.
             self.is_overtaken = reached.is_missed && has_backlog;
         }
+
         let Some(goal) = &mut self.goal else {
             if has_backlog {
                 self.goal = Some(ApplyTarget {
@@ -63,11 +71,11 @@ impl ApplyLag {
             }
             return;
         };
+
         if goal.overtaken_at.is_none() && others_applied >= goal.index {
             goal.overtaken_at = Some(now);
         }
         if let Some(at) = goal.overtaken_at {
-            // This node gets as long again as the other took.
             let longest = stall_timeout.saturating_mul(STALL_TIMEOUTS_MAX);
             let other_took = at.since(goal.since);
             goal.is_missed = now.since(at) >= other_took.clamp(stall_timeout, longest);

@@ -1,7 +1,12 @@
-//! The one judgement of eligibility: whether a node may be handed the leader's role, and if not, why.
+//! Eligibility: whether a node may be handed the leader's role. The *verdict* on a node is that it
+//! is eligible, or an `Unfit` that says why it is not.
 //!
-//! A node judges itself, and reports the verdict beside its messages. A leader adds what only it can
-//! see: whether the peer answers and keeps up. All of this concerns liveness only.
+//! A node judges itself, and reports the verdict beside its Raft messages. A leader adds what only
+//! it can see: whether the peer answers and keeps up. All of this concerns liveness only.
+//!
+//! A process may run many groups. An idle group *sleeps*: it has no timers and no heartbeats, so
+//! its verdicts are not renewed. The logs of all groups share a *budget* of disk space. While that
+//! is used up, a log is *throttled*, until trimming some log makes room and *releases* it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,24 +24,31 @@ pub(super) type Voters = BTreeMap<NodeId, Voter>;
 #[derive(Debug, Default)]
 pub(super) struct Eligibility {
     stall_timeout: Duration,
+    /// The verdict on this node. `None` means eligible.
     own: Option<Unfit>,
-    /// A copy for the links, which report it.
+    /// The verdict that the connections report to the peers.
     reported: Arc<Mutex<Option<Unfit>>>,
     was_throttled: bool,
+    /// The time for which the log has been throttled.
     held_back: Episode,
+    /// The end of the log at the last check.
     last_at_check: LogPosition,
+    /// The start of the log at the last release.
     base_at_release: LogPosition,
-    /// A slow disk catches up for a moment with each sync.
+    /// The time for which the disk has been behind those of a majority. It is an episode, because a
+    /// slow disk catches up for a moment with each sync.
     disk_overtaken: Episode,
-    /// How far a peer must be: as far as this node was an election timeout ago, or some slow commits ago.
+    /// How far a peer must be, in order not to lag: as far as this node was a while ago. That while
+    /// is at least an election timeout, and longer if commits are slow.
     goal: CommitTarget,
+    /// How far this node was at `next_goal_since`. It becomes the goal when it is old enough.
     next_goal: CommitTarget,
     next_goal_since: Option<Moment>,
     /// The other voters, while this node leads.
     voters: Voters,
 }
 
-/// A trouble that comes and goes: when it was first and last seen.
+/// A trouble that comes and goes. The episode is *open* from its first sighting until it ends.
 #[derive(Debug, Default)]
 struct Episode(Option<Sightings>);
 
@@ -47,7 +59,8 @@ struct Sightings {
 }
 
 impl Episode {
-    /// Returns whether the trouble has lasted for `timeout`. Only a gap of that length ends it.
+    /// Returns whether the trouble has lasted for `timeout`. The episode ends only when the trouble
+    /// has not been seen for `timeout`.
     fn observe(&mut self, now: Moment, is_seen: bool, timeout: Duration) -> bool {
         if is_seen {
             let first = self.0.map_or(now, |earlier| earlier.first);
@@ -72,10 +85,12 @@ struct CommitTarget {
     applied: LogIndex,
 }
 
+/// What a leader knows of another voter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Voter {
     applied: LogIndex,
     report: Option<VoterReport>,
+    /// The voter counts as lagging until this moment.
     lags_until: Moment,
     /// Since when it is eligible, or why it is not.
     pub(super) verdict: Result<Moment, Unfit>,
@@ -85,12 +100,14 @@ pub(super) struct Voter {
 struct VoterReport {
     priority: Option<u8>,
     unfit: Option<Unfit>,
-    /// Decided when the report arrives, because an idle peer sends no newer one.
+    /// Whether the voter had applied less than the goal. This is decided when the report arrives:
+    /// an idle peer sends no newer report, so its old one would fall behind a later goal.
     is_apply_behind: bool,
 }
 
-/// Whether this reason keeps a node from taking over when it is needed. Failed connections between
-/// it and its leader do not: the leader may be to blame, and then a handover is the cure.
+/// An *obstacle* is a reason that keeps a node from taking over even when it is needed. Failed
+/// connections between the node and its leader are no obstacle: the leader may be to blame, and
+/// then a handover is the cure.
 const fn is_obstacle(reason: &Unfit) -> bool {
     !matches!(reason, Unfit::Forwarding | Unfit::NewConnections)
 }
@@ -113,18 +130,23 @@ impl Voter {
         self.verdict.err().filter(is_obstacle)
     }
 
-    /// Whether its leader must not sleep on this verdict. A voter tells by itself when a trouble that
-    /// it has reported ends, and the failure detector when it is no longer down.
+    /// Whether the leader must stay awake, in order not to miss a change of this verdict.
+    /// `is_down` is the finding of the failure detector, which works while the group sleeps.
     pub(super) fn needs_watching(&self, is_down: bool) -> bool {
         match self.verdict {
+            // The failure detector wakes the group when a voter that is down returns.
             Err(Unfit::Unreachable) => !is_down,
+            // The verdict has yet to follow the failure detector.
             _ if is_down => true,
-            // The connection check wakes all groups when it passes again.
+            // The periodic test of new connections wakes all groups when it passes again.
             Ok(_) | Err(Unfit::NewConnections) => false,
+            // A voter announces the end of a trouble that it has reported itself. Only the leader
+            // can see the end of any other trouble.
             Err(reason) => self.report.is_none_or(|it| it.unfit != Some(reason)),
         }
     }
 
+    /// The new verdict on this voter. Obstacles come first, so that a lesser reason hides none.
     fn judge(&self, now: Moment, peer: &PeerStatus, link: LinkSymptoms) -> Result<Moment, Unfit> {
         if !peer.recently_active || link.is_down {
             return Err(Unfit::Unreachable);
@@ -136,6 +158,7 @@ impl Voter {
             _ if peer.loading.is_some() || now < self.lags_until => Err(Unfit::Lagging),
             Some(reason) => Err(reason),
             None if link.fails_to_connect_anew => Err(Unfit::NewConnections),
+            // A voter that was eligible already keeps the moment at which that began.
             None => Ok(self.verdict.unwrap_or(now)),
         }
     }
@@ -174,8 +197,9 @@ impl Eligibility {
         *lock(&self.reported) = self.own;
     }
 
-    /// Tells the peers that this node gives up its role on purpose, until the next [verdict](Self::report_verdict).
-    /// A node that could not lead anyway keeps its reason, so that a restart does not pardon its failure.
+    /// Tells the peers that this node gives up its role on purpose, until the next call of
+    /// `report_verdict`. The peers then forget its earlier failures as a leader. So a node with an
+    /// obstacle reports that obstacle instead, or a restart would clear its record.
     pub(super) fn report_stopping(&self) {
         *lock(&self.reported) = self.own_obstacle().or(Some(Unfit::Stopping));
     }
@@ -204,7 +228,7 @@ impl Eligibility {
         has_changed || voter.verdict == Err(Unfit::Unreachable)
     }
 
-    /// `stalled` is the finding of the watchdog.
+    /// Renews the verdict on this node. `stalled` is the reason that the watchdog has found.
     pub(super) fn judge_self(&mut self, seen: &LeadershipObservation, stalled: Option<Unfit>) {
         let is_held_back = self.judge_budget(seen);
         let is_disk_slow =
@@ -233,8 +257,10 @@ impl Eligibility {
         let now = seen.now;
         let was_released = !self.was_throttled || !seen.is_throttled;
         self.was_throttled = seen.is_throttled;
-        // Each trim of another group may release this one for a moment, which a leader's backoff can
-        // miss. So a short release counts only if the log has grown in it, or has shrunk since the last.
+
+        // Each trim of another group may release this log for a moment. A leader that backs off
+        // from this node can miss that moment, and then the release has not helped. So a release
+        // ends the episode only if the log has grown, or was itself trimmed since the last release.
         let (base, last) = (seen.status.base, seen.status.last);
         if was_released {
             let has_grown = last != self.last_at_check;
@@ -248,6 +274,7 @@ impl Eligibility {
         self.held_back.observe(now, seen.is_throttled, self.stall_timeout)
     }
 
+    /// Whether the group needs checks while it is idle, because time alone can change the verdict.
     pub(super) fn needs_timer(&self) -> bool {
         // The log wakes all groups when its disk has room again.
         self.own.is_some_and(|reason| reason != Unfit::DiskFull)
@@ -255,8 +282,9 @@ impl Eligibility {
             || self.disk_overtaken.is_open()
     }
 
-    /// A follower calls this too, so that it has a goal as soon as it leads. `apply_goal` is the index that
-    /// this node's own state machine is trying to reach.
+    /// Renews the goal, and the verdicts on the other voters. A follower calls this too, so that it
+    /// has a goal as soon as it leads. `apply_goal` is the index that this node's own state machine
+    /// is trying to reach.
     pub(super) fn judge_voters(
         &mut self,
         seen: &LeadershipObservation,
@@ -269,18 +297,21 @@ impl Eligibility {
             self.next_goal = CommitTarget { committed: status.commit, applied: status.applied };
             self.next_goal_since = Some(now);
         }
-        // In a joint phase, a voter that is being removed would have to step down at once.
+
+        // Only the voters of the new configuration count. In a joint configuration, a voter that is
+        // being removed would have to step down as soon as it led.
         let stays = |id: &NodeId| status.membership.voters().contains(id);
         self.voters.retain(|id, _| stays(id));
         for peer in status.peers.iter().filter(|peer| stays(&peer.id)) {
             let voter = self.voters.entry(peer.id).or_insert_with(Voter::new);
-            // A new leader does not know the peer's log before its first acknowledgement.
+            // A match index of 0 means unknown: the peer has acknowledged nothing to this leader.
             let lacks_entries =
                 peer.match_index > LogIndex(0) && peer.match_index < self.goal.committed;
+            // If this node's state machine is stuck, a voter that is stuck as well is no better.
             let is_slow_too = self.own == Some(Unfit::StateMachine)
                 && apply_goal.is_some_and(|goal| voter.applied < goal);
             if lacks_entries || is_slow_too || voter.report.is_some_and(|it| it.is_apply_behind) {
-                // A slow disk catches up for a moment after each sync.
+                // The finding lasts a while, because a slow disk catches up briefly with each sync.
                 voter.lags_until = now.after(election_timeout);
             }
             voter.verdict = voter.judge(now, peer, seen.link(peer.id));

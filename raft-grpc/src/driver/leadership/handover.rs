@@ -1,5 +1,8 @@
-//! When a leader gives its role away, and to whom. Each handover asks
-//! [eligibility](super::eligibility).
+//! When a leader gives its role away, and to whom.
+//!
+//! [`eligibility`](super::eligibility) gives each voter a *verdict*: since when it has been
+//! eligible to lead, or why it is not. Most such reasons are *obstacles*. A voter whose reason is
+//! no obstacle still takes over when no eligible voter can.
 //!
 //! | a leader hands over | to |
 //! |---|---|
@@ -7,6 +10,9 @@
 //! | on request | the voter that was named, or the best one, as soon as that is eligible |
 //! | when it stops | the best eligible voter, or else any |
 //! | otherwise | the voter with the highest priority above its own that has been eligible for a while |
+//!
+//! That while is the voter's *settling time*. It is counted in stall timeouts: the time after which
+//! a lack of progress counts as a stall.
 //!
 //! Priority is a reason for a handover, and never for refusing a vote: the only node with the whole
 //! log may have the lowest one.
@@ -23,34 +29,38 @@ use super::spread;
 use crate::config::{LEADER_PRIORITY_DEFAULT, NodeConfig};
 use crate::unfit::Unfit;
 
-/// For how many stall timeouts a voter must have been eligible before its priority counts.
+/// The shortest settling time, in stall timeouts.
 const SETTLING_STALL_TIMEOUTS: u32 = 3;
 
-/// Flap damping: each handover to a voter doubles that time, up to so many times.
+/// Flap damping: each handover by priority doubles the target's settling time, up to so many times.
 const DOUBLINGS_MAX: u32 = 9;
 
-/// A voter that has led for so long begins again with the shortest time.
+/// A voter that has led for so long begins again with the shortest settling time.
 const STABLE_TENURE: Duration = Duration::from_mins(10);
 
-/// A voter whose time is up this soon is awaited, so that one handover does the work of two.
+/// If the settling time of a better voter ends this soon, the leader waits for that voter. Handing
+/// over to a lesser voter first would cost two handovers.
 const LOOKAHEAD: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Handover {
     group: GroupId,
     stall_timeout: Duration,
+    /// This node's own priority.
     pub(super) priority: u8,
+    /// Whether voters of equal priority are ranked too, in an order that differs from group to
+    /// group. That spreads the leaders of many groups over the nodes.
     spreads: bool,
     /// Each attempt stops writes for a while, so a failed one is followed by a pause.
     next_attempt: Moment,
-    /// The target of the last attempt in this term, which has therefore failed.
+    /// The target of the last attempt in this term. If this node still leads, that attempt failed.
     last_target: Option<NodeId>,
-    /// The handovers by priority to each voter since it has last led for long. They are counted here,
-    /// because that voter may crash whenever it leads.
+    /// The number of handovers by priority to each voter, since that voter has last led for long.
+    /// The voter cannot count them itself, because it may crash whenever it leads.
     handovers: BTreeMap<NodeId, u32>,
     /// The leader that this node knows, and since when.
     tenure: Option<(NodeId, Moment)>,
-    /// Whether an eligible voter with a higher priority waits for its time.
+    /// Whether any eligible voter ranks above this node, so that a handover is to come.
     pub(super) is_pending: bool,
 }
 
@@ -80,21 +90,22 @@ impl Handover {
         self.last_target = None;
     }
 
-    /// Only a leader can give up its role on purpose. A follower that stops may have just failed as one.
+    /// `peer` reports that it stops on purpose. That is to its credit only if it is the leader: a
+    /// follower that stops may have just failed as a leader.
     pub(super) fn on_stopping(&mut self, peer: NodeId) {
         if self.tenure.is_some_and(|(leader, _)| leader == peer) {
             self.forgive(peer);
         }
     }
 
-    /// The voter has led for long, or gives up its role on purpose: it does not flap.
+    /// Resets the settling time of a voter that has shown that it does not flap.
     fn forgive(&mut self, voter: NodeId) {
         self.handovers.remove(&voter);
     }
 
     pub(super) fn record_attempt(&mut self, seen: &LeadershipObservation, to: NodeId) {
         self.last_target = Some(to);
-        // With slow disks or links, the attempt itself takes long.
+        // The pause follows the attempt, which itself may take a few commit latencies.
         self.next_attempt =
             seen.now.after(seen.allow_for_latency(Duration::ZERO)).after(self.stall_timeout);
     }
@@ -103,14 +114,14 @@ impl Handover {
         now < self.next_attempt
     }
 
-    /// Doubles the wait of a voter that gets the role by its priority.
+    /// Doubles the settling time of a voter that gets the role by its priority.
     pub(super) fn damp_flapping(&mut self, to: NodeId, members: &Membership) {
         self.handovers.retain(|id, _| members.contains(*id));
         let count = self.handovers.entry(to).or_default();
         *count = DOUBLINGS_MAX.min(*count + 1);
     }
 
-    /// The voter that should get the role now by its priority.
+    /// The voter that should get the role now by its priority. Also updates `is_pending`.
     pub(super) fn poll_preferred(
         &mut self,
         seen: &LeadershipObservation,
@@ -130,7 +141,7 @@ impl Handover {
     }
 
     /// The eligible voters that rank above this leader, the highest first, each with the end of its
-    /// wait.
+    /// settling time.
     fn preferred_voters(&self, status: &Status, voters: &Voters) -> Vec<(NodeId, Moment)> {
         let Self { priority, spreads, handovers, .. } = self;
         let order = if *spreads && !voters.is_empty() {
@@ -138,7 +149,8 @@ impl Handover {
         } else {
             Vec::new()
         };
-        // A voter that has reported no priority ranks below all.
+        // The higher priority wins, and then the earlier place in `order`. A voter that has
+        // reported no priority has `None`, and so ranks below all others.
         let rank = |id, priority| (priority, Reverse(order.iter().position(|it| *it == id)));
         let mut preferred = Vec::new();
         for (&id, voter) in voters {
@@ -155,7 +167,7 @@ impl Handover {
         preferred
     }
 
-    /// The best of the voters that answer, and why even that one is ineligible.
+    /// The best of the voters that answer, with its obstacle if even that voter has one.
     pub(super) fn best_successor(
         &self,
         status: &Status,
@@ -167,7 +179,7 @@ impl Handover {
             .into_iter()
             .filter_map(|id| Some((id, voters.get(&id)?)))
             .filter(|(_, voter)| voter.verdict != Err(Unfit::Unreachable))
-            // This takes the first of equals.
+            // Unlike `max_by_key`, this takes the first of equals, so `order` breaks ties.
             .min_by_key(|&(id, voter)| {
                 let can_take_over = voter.obstacle().is_none();
                 let is_eligible = voter.verdict.is_ok();
@@ -182,11 +194,13 @@ fn priority_of(voter: &Voter) -> u8 {
     voter.priority().unwrap_or(LEADER_PRIORITY_DEFAULT)
 }
 
-/// How much the core should want this voter as its successor.
+/// How much the Raft node should want this voter, when it chooses a successor without the policy.
+/// A higher number is better, and 0 means unwanted.
 pub(super) fn preference_for(voter: &Voter, is_any_eligible: bool) -> u16 {
     match voter.verdict {
         Ok(_) => 1 + u16::from(priority_of(voter)),
-        // Not beside an eligible voter, because the core puts a longer log before a higher preference.
+        // A voter that is ineligible but has no obstacle is wanted only as a last resort. A low
+        // number would not do: among wanted voters, a longer log beats a higher preference.
         Err(_) if !is_any_eligible && voter.obstacle().is_none() => 1,
         Err(_) => 0,
     }

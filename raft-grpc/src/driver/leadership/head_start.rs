@@ -1,5 +1,12 @@
 //! The head start: a node that should not lead lets the others campaign first. It still campaigns in
 //! the end, because its log may be the only one that can win.
+//!
+//! A node has three reasons to give a head start:
+//!
+//! - It is on *probation*: it has recently stepped down, because its watchdog found that it made no
+//!   progress as the leader.
+//! - It is *ineligible* (too unhealthy to lead), or its entries have reached no majority.
+//! - Its configured priority is zero.
 
 use std::time::Duration;
 
@@ -8,41 +15,45 @@ use raft_core::{Instant as Moment, LogIndex, RoleKind, Term};
 use super::observation::LeadershipObservation;
 use crate::status::Stall;
 
-/// How many election timeouts a node waits, so that other candidates come first. An ineligible node
-/// comes last, also after one with priority zero.
+/// The head start of a node with priority zero, in election timeouts.
 const LOWEST_PRIORITY_DELAY: u32 = 2;
+/// The head start for the other reasons. It is longer, so that an unhealthy node comes last.
 const INELIGIBLE_DELAY: u32 = 4;
 
-/// A node that has stepped down has the longest log, and wins again if the others' links are too slow for
-/// their head start. So each sign of that doubles the delay, up to so many times.
+/// A node that has stepped down has the longest log. It wins again if the others' links are too
+/// slow to finish an election within the head start. So during probation the delay doubles with
+/// each further step-down and each unfinished election of the others, up to so many times.
 const DELAY_DOUBLINGS_MAX: u32 = 2;
 
-/// The longest wait for the votes of others, because the commit latency can outlast the slowness.
+/// The longest time that an election of the others is expected to take. The estimate is the commit
+/// latency, which can stay high after the slowness has ended.
 const VOTE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How long a node that has stepped down lets the others campaign first. It cannot tell whether its
-/// entries would get through again.
+/// How long a node that has stepped down lets the others campaign first. The time is fixed, because
+/// a follower cannot tell whether its entries would get through again.
 const PROBATION: Duration = Duration::from_secs(30);
 
 /// The times from which a head start is computed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
     pub(super) now: Moment,
-    /// Until then this node takes another leader for alive.
+    /// Until this moment, this node assumes that the last leader it has heard is alive.
     pub(super) led_until: Moment,
-    /// With the slack of a busy host.
+    /// The election timeout, lengthened while many groups of this process are busy.
     pub(super) election_timeout: Duration,
     pub(super) commit_latency: Duration,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct HeadStart {
-    /// As configured.
+    /// The election timeout as configured, never lengthened.
     election_timeout: Duration,
-    /// In 256ths of an election timeout. It keeps several ineligible nodes from campaigning at once.
+    /// A random extra delay, in 256ths of an election timeout. It keeps several ineligible nodes
+    /// from campaigning at once.
     pub(super) jitter: u8,
+    /// When the others cease to assume that this node leads, after its last step-down.
     deposed_at: Option<Moment>,
-    /// Since the probation began.
+    /// How often the delay has doubled since the probation began.
     delay_doublings: u32,
     replication_failure: Option<ReplicationFailure>,
     /// The term at the last check.
@@ -54,12 +65,14 @@ pub(super) struct HeadStart {
 
 /// This node's entries have reached no majority, and nothing has committed since.
 ///
-/// Bad links can cost a leader its quorum before it would step down. It has the longest log, so it
-/// could win again, and each term would restart the wait. So it lets the others campaign first. That
-/// is no probation, which would forbid the next step-down.
+/// Bad links can cost a leader its quorum before the watchdog makes it step down. The node has the
+/// longest log, so it could win again, and each new term would restart the watchdog's wait. So the
+/// node lets the others campaign first. It is not put on probation, because the watchdog holds back
+/// some step-downs during probation.
 #[derive(Clone, Copy, Debug)]
 struct ReplicationFailure {
     commit: LogIndex,
+    /// When this node was last seen to lead.
     led_until: Moment,
 }
 
@@ -68,7 +81,8 @@ impl HeadStart {
         Self { election_timeout, jitter, ..Self::default() }
     }
 
-    /// It only moves forward, so a head start runs out even if its reason has ended.
+    /// When the head start ends. That moment only moves forward, so a head start runs its full time
+    /// even if its reason has ended.
     pub(super) const fn end(&self) -> Moment {
         self.end
     }
@@ -84,12 +98,14 @@ impl HeadStart {
         let status = &seen.status;
         let has_new_term = self.term < status.term;
         self.term = status.term;
-        // Their pre-vote has found a majority, but their vote is slow or split.
+        // A new term without a leader means that another node's pre-vote has found a majority, and
+        // that its vote is slow or split.
         let others_campaign =
             has_new_term && status.role == RoleKind::Follower && status.leader.is_none();
         if others_campaign {
             self.others_campaign_until = seen.now.after(seen.commit_latency.min(VOTE_TIME_MAX));
         }
+
         if !self.is_on_probation(seen.now) {
             self.delay_doublings = 0;
         } else if others_campaign || steps_down {
@@ -116,6 +132,7 @@ impl HeadStart {
             return;
         };
 
+        // The head start counts from the moment at which the others are free to campaign.
         let mut leaderless_from = led_until.max(self.others_campaign_until);
         if let Some(own_leadership_ended) = deposed_at.max(failed_at) {
             leaderless_from = leaderless_from.max(own_leadership_ended);
@@ -142,7 +159,8 @@ impl HeadStart {
         }
     }
 
-    /// The others take a leader for alive for one more election timeout.
+    /// Leader stickiness: after a leader's last message, its followers refuse votes for one more
+    /// election timeout.
     fn end_of_stickiness(&self, led_until: Moment) -> Moment {
         led_until.after(self.election_timeout)
     }

@@ -10,7 +10,7 @@ use raft_core::{Instant as Moment, NodeId, RoleKind, Status};
 pub(super) struct LeadershipObservation {
     pub(super) now: Moment,
     pub(super) status: Status,
-    /// With the slack of a busy host.
+    /// The election timeout, lengthened while many groups of this process are busy.
     pub(super) election_timeout: Duration,
     /// How long a commit has lately taken.
     pub(super) commit_latency: Duration,
@@ -19,7 +19,7 @@ pub(super) struct LeadershipObservation {
     pub(super) is_disk_full: bool,
     /// Whether the log has no room for proposals until its next segment is prepared.
     pub(super) awaits_segment: bool,
-    /// Whether the budget of a host holds the log back.
+    /// Whether the log is held back, because the logs of all groups exceed their shared budget.
     pub(super) is_throttled: bool,
     /// Whether proposals do not reach the leader that this node follows.
     pub(super) cannot_forward: bool,
@@ -34,6 +34,7 @@ pub(super) struct LinkSymptoms {
     /// Entries have recently not got through.
     pub(super) is_stalled: bool,
     pub(super) loses_large_packets: bool,
+    /// New connections to the peer fail, even if the open ones work.
     pub(super) fails_to_connect_anew: bool,
 }
 
@@ -42,7 +43,8 @@ impl LeadershipObservation {
         self.status.role == RoleKind::Leader
     }
 
-    /// Lengthens a timeout for which healthy nodes may be too slow just now.
+    /// Lengthens `timeout` to three commit latencies, so that healthy nodes meet it even while
+    /// commits are slow.
     pub(super) fn allow_for_latency(&self, timeout: Duration) -> Duration {
         timeout.max(self.commit_latency.saturating_mul(3))
     }

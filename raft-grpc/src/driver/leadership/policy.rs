@@ -1,9 +1,16 @@
 //! The leadership policy: whether a leader keeps its role, and when another node campaigns.
 //!
-//! It has no I/O, clock or randomness. An [`LeadershipObservation`] goes in, and a [`LeadershipDecision`] comes out:
-//! the [watchdog](super::watchdog) finds stalls, [eligibility](super::eligibility) judges this node
-//! and the other voters, the [handover](super::handover) chooses a successor, and the
-//! [head start](super::head_start) delays this node's campaign.
+//! The policy has no I/O, clock or randomness. In each *check*, a [`LeadershipObservation`] goes in
+//! and a [`LeadershipDecision`] comes out. It has four parts:
+//!
+//! - The [watchdog](super::watchdog) finds *stalls*, in which this node makes no progress.
+//! - [Eligibility](super::eligibility) gives this node and each other voter a *verdict*: eligible
+//!   to lead, or `Unfit` for some reason. A reason that rules out a takeover is an *obstacle*.
+//! - The [handover](super::handover) chooses a successor.
+//! - The [head start](super::head_start) delays this node's campaign. It also keeps the
+//!   *probation*, the time after a step-down in which this node is slower to step down again.
+//!
+//! An idle group may *sleep*. It then has no timers and no heartbeats, and so gets no checks.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -40,7 +47,7 @@ pub(super) enum LeadershipDecision {
 
 #[derive(Debug)]
 pub(crate) struct Policy {
-    /// As configured.
+    /// The election timeout as configured, without the slack that a busy process adds.
     election_timeout: Duration,
     check_due: Moment,
     /// Whether role or leader have changed since the last check.
@@ -70,7 +77,7 @@ impl Policy {
 
     /// Whether it is time to [decide](Self::decide).
     pub(super) fn is_due(&self, now: Moment, is_disk_full: bool) -> bool {
-        // A full disk refuses commands from this turn on, so the handover must not wait.
+        // A full disk refuses commands at once, so the handover must not wait for the next check.
         let was_disk_full = self.unfit() == Some(Unfit::DiskFull);
         now >= self.check_due || is_disk_full != was_disk_full
     }
@@ -81,6 +88,7 @@ impl Policy {
         self.watchdog.observe(seen);
         self.eligibility.judge_self(seen, self.watchdog.unfit());
         self.eligibility.judge_voters(seen, self.watchdog.apply_goal());
+
         let is_on_probation = self.head_start.is_on_probation(seen.now);
         let reason_to_step_down = self.watchdog.reason_to_step_down(seen, is_on_probation);
         self.head_start.observe(seen, self.watchdog.stall(), reason_to_step_down.is_some());
@@ -92,14 +100,16 @@ impl Policy {
 
     fn decide_handover(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
         let (status, voters) = (&seen.status, self.eligibility.voters());
+        // This comes before the early return, because it also updates `handover.is_pending`.
         let preferred = self.handover.poll_preferred(seen, voters);
         if !seen.leads() || self.handover.is_paused(seen.now) {
             return LeadershipDecision::Stay;
         }
         match self.reason_to_give_way() {
-            // The entry may be slow everywhere.
+            // No other voter has applied the entry, so it may be slow on every node.
             Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => LeadershipDecision::Stay,
-            // It steps down instead, because the voters that it reaches may share its trouble.
+            // The watchdog makes such a leader step down instead. A handover goes to a voter that
+            // the leader reaches, and that voter may share the leader's trouble.
             Some(Unfit::LargePackets) => LeadershipDecision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
                 Some((to, obstacle)) if obstacle.is_none() => {
@@ -107,7 +117,8 @@ impl Policy {
                 }
                 _ => LeadershipDecision::Stay,
             },
-            // A change of members would lose its answer.
+            // A handover by priority waits for a change of members, whose caller would otherwise
+            // get no answer.
             None if status.commit < status.membership_index || status.membership.is_joint() => {
                 LeadershipDecision::Stay
             }
@@ -118,8 +129,9 @@ impl Policy {
         }
     }
 
-    /// A slow disk is left to the core, which steps down unless the disk only stalls now and then.
-    /// But the core sees no wait for a segment.
+    /// Why this leader should hand over. A slow disk is no such reason, because the Raft node steps
+    /// down for that by itself. But the Raft node does not see that the log waits for its next
+    /// segment file, so that kind of slow disk counts.
     fn reason_to_give_way(&self) -> Option<Unfit> {
         match self.unfit() {
             Some(Unfit::SlowDisk) if !self.is_segment_overdue() => None,
@@ -127,17 +139,19 @@ impl Policy {
         }
     }
 
-    /// The core has accepted the handover of the last decision.
+    /// The Raft node has accepted the handover of the last decision.
     pub(super) fn on_handover_begun(&mut self, seen: &LeadershipObservation, to: NodeId) {
         self.handover.record_attempt(seen, to);
         if self.reason_to_give_way().is_none() {
+            // A handover by priority. Its target must be eligible for longer before the next one.
             self.handover.damp_flapping(to, &seen.status.membership);
-            // If it does not take over, its time begins again.
+            // If the target does not take over, that wait counts from this attempt.
             self.eligibility.restart_settling(to, seen.now);
         }
     }
 
-    /// The target of a handover on request or at shutdown, and what keeps it from taking over.
+    /// The target of a handover on request or at shutdown, with its obstacle if it has one. `named`
+    /// is the target that the request asks for.
     pub(super) fn choose_successor(
         &mut self,
         seen: &LeadershipObservation,
@@ -151,7 +165,7 @@ impl Policy {
         }
     }
 
-    /// How much the core should want each voter, when it chooses a successor itself.
+    /// How much the Raft node should want each voter, when it chooses a successor itself.
     pub(super) fn preferences(&self) -> impl Iterator<Item = (NodeId, u16)> {
         let voters = self.eligibility.voters();
         let is_any_eligible = voters.values().any(|it| it.verdict.is_ok());
@@ -169,7 +183,8 @@ impl Policy {
         self.head_start.end()
     }
 
-    /// Takes a new random `jitter`: two nodes with the same one would split the vote at each election.
+    /// The role or the leader has changed. `jitter` must be a new random number: two nodes that
+    /// kept the same jitter would split the vote at each election.
     pub(crate) fn on_role(&mut self, now: Moment, leader: Option<NodeId>, jitter: u8) {
         self.has_new_role = true;
         self.head_start.jitter = jitter;
@@ -178,6 +193,7 @@ impl Policy {
         self.eligibility.forget_voters();
     }
 
+    /// Takes back the report of `on_stopping`.
     pub(crate) fn on_transfer_failed(&self) {
         self.eligibility.report_verdict();
     }
@@ -189,7 +205,7 @@ impl Policy {
 
     /// Takes the report that a peer sends beside its messages.
     pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress, is_voter: bool) {
-        // A quick learner could not take over.
+        // Only voters count for the comparison of state machines: a learner could not take over.
         if is_voter {
             self.watchdog.on_voter_applied(progress.applied.index);
         }
@@ -216,23 +232,25 @@ impl Policy {
         self.watchdog.begin_probing(now);
     }
 
-    /// Nothing was stuck while the group slept, and most groups sleep again before a check is due.
+    /// Postpones the check after a sleep. Nothing was stuck while the group slept, and most groups
+    /// sleep again before the check is due.
     pub(super) fn on_wake(&mut self, now: Moment) {
         self.check_due = now.after(CHECK_INTERVAL);
     }
 
-    /// In this turn, because an idle group may get no other.
+    /// Makes the check due at once, because an idle group may go to sleep before a later check.
     pub(crate) const fn check_now(&mut self, now: Moment) {
         self.check_due = now;
     }
 
-    /// Whether an idle group needs turns, because time alone can change a verdict.
+    /// Whether an idle group needs checks, because time alone can change a verdict.
     pub(crate) fn needs_timer(&self) -> bool {
         self.eligibility.needs_timer() || self.has_new_role || self.watchdog.needs_timer()
     }
 
     /// Whether an otherwise idle leader must go on learning about its voters.
     pub(crate) fn needs_heartbeats(&self, is_down: impl Fn(NodeId) -> bool) -> bool {
+        // An ineligible leader keeps watching each voter that could take over.
         let could_relieve = |voter: &Voter| self.unfit().is_some() && voter.obstacle().is_none();
         let mut voters = self.eligibility.voters().iter();
         self.handover.is_pending

@@ -1,5 +1,6 @@
-//! The order of a group's voters among equals. It follows from the group's number alone, so hosts
-//! spread their leaders without talking about it.
+//! The order in which a group prefers voters of equal priority as its leader. The order follows
+//! from the group's number alone. So the *hosts*, which each run many groups, spread the leaders
+//! among themselves without exchanging a message.
 
 use raft_core::{GroupId, NodeId};
 
@@ -7,13 +8,15 @@ use raft_core::{GroupId, NodeId};
 /// do, also if the numbers of the groups have a fixed stride (Fibonacci hashing).
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// Each order is that of an equal share of all groups. So if a host is away, the others get equal
-/// parts of its groups.
+/// Shuffles `voters`. Every permutation goes to an equal share of all groups. So if a host is away,
+/// the other hosts take over equal parts of the groups that it has led.
 ///
-/// This must never change: hosts with two rules would hand groups back and forth.
+/// The result must never change: hosts whose releases disagree would hand groups back and forth.
 pub(super) fn order(group: GroupId, voters: &[NodeId]) -> Vec<NodeId> {
     let mut order = voters.to_vec();
-    // A fraction of 2^64. Each step takes one digit of it, and leaves the rest to the next.
+    // A Fisher-Yates shuffle, with `fraction / 2^64` in place of random numbers. Each step
+    // multiplies the fraction by the number of voters that are left. The whole part of the product
+    // picks a voter, and the fractional part goes to the next step.
     let mut fraction = group.0.wrapping_mul(GOLDEN);
     for place in 0..order.len() {
         let scaled = u128::from(fraction) * (order.len() - place) as u128;

@@ -2,23 +2,36 @@
 //! entries replicate or apply. A leader that makes no progress gives up its role if another node
 //! could do better, and then lets the others campaign first.
 //!
-//! *T* is the stall timeout: four election timeouts, and at least two seconds. "The others" are the
-//! voters without this node. They must be a majority to replace it, because a shorter log does not
-//! get its vote.
+//! *T* is the stall timeout: four election timeouts, and at least two seconds. A *long* standstill
+//! lasts 3 *T*. An *unusually long* one also lasts three times as long as recent commits took.
 //!
-//! | row | stands still | situation | [`Stall`] | a leader |
-//! |--:|---|---|---|---|
-//! | 1 | commit index, for *T* | entries reach no majority; the others that answer heartbeats are one | `Replication` | steps down |
-//! | 2 | commit index, for *T* | entries reach no majority; too few others answer | `Replication` | steps down after 3 *T*, if all the others are a majority |
-//! | 3 | commit index, for 3 *T* and three commit latencies | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more, do not answer, or wait for a snapshot from its hung disk are a majority |
-//! | 4 | applied index, or it is slow | another voter [stays ahead](super::apply_lag) | `Apply`, if it stands still for *T* | [hands over](super::handover) |
-//! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
-//! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
-//! | 7 | the end of the log, for 3 *T* and three commit latencies | the log waits for its next segment. It takes no entry, so no majority overtakes its disk | none | hands over |
+//! "The others" are the voters without this node. This node does not vote for a shorter log. So the
+//! others can replace it only if they are a majority by themselves.
 //!
-//! Rows 1 to 3 and 6 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
-//! be down, in row 6 all links may be bad, and each step-down interrupts reads, so a node steps down only once in its
-//! [probation](super::head_start).
+//! The code refers to these rows:
+//!
+//! 1. The commit index stands still for *T*, and entries reach no majority. The others that answer
+//!    heartbeats are a majority. The leader steps down.
+//! 2. As in row 1, but too few others answer. The leader steps down after a long standstill, if all
+//!    the others together are a majority.
+//! 3. The commit index stands still unusually long, although entries reach a majority. The leader
+//!    steps down if a majority of others might commit without it. A voter counts if it has stored
+//!    uncommitted entries, does not answer, or waits for a snapshot from this node's hung disk.
+//! 4. Another voter [stays ahead](super::apply_lag) in applying entries: this node is *overtaken*.
+//!    A leader [hands over](super::handover). It is also a stall if the applied index stands still
+//!    for *T*.
+//! 5. The applied index has a long standstill, and no voter is ahead. That is a stall, but the
+//!    leader stays, because the entry may be slow on every node.
+//! 6. A follower's proposals do not arrive, and probes show that large packets pass between this
+//!    node and no majority. The leader steps down, if the others that answer are a majority.
+//! 7. The log waits unusually long for its next segment file. The leader hands over. This needs its
+//!    own rule: the log takes no entry, so the disk never falls behind those of the others.
+//!
+//! Rows 1 to 3 and 6 apply only to a leader, and take precedence.
+//!
+//! A step-down may not help: in rows 2 and 3 the silent voters may be down, and in row 6 all links
+//! may be bad. Each step-down also interrupts reads. So these three rows do not apply during
+//! [*probation*](super::head_start), which is the time after this node has stepped down.
 
 use std::time::Duration;
 
@@ -43,6 +56,7 @@ pub(super) struct Watchdog {
     stall_timeout: Duration,
     commit_stall: Option<Stall>,
     apply_stall: Option<Stall>,
+    /// The standstills of the three indexes. Each is `None` while its index has nothing to reach.
     commit: Option<StuckIndex>,
     apply: Option<StuckIndex>,
     log_end: Option<StuckIndex>,
@@ -52,7 +66,7 @@ pub(super) struct Watchdog {
     unreached_at: Option<Moment>,
 }
 
-/// An index that has not moved, though it had a goal.
+/// An index that has not moved, although it should have.
 #[derive(Clone, Copy, Debug)]
 struct StuckIndex {
     index: LogIndex,
@@ -60,6 +74,8 @@ struct StuckIndex {
 }
 
 impl StuckIndex {
+    /// Updates the standstill `before`. An index is stuck only while it is below `goal`, and each
+    /// move restarts the time.
     fn track(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
         if index >= goal {
             return None;
@@ -91,7 +107,7 @@ impl Watchdog {
         self.commit_stall.or(self.apply_stall)
     }
 
-    /// The part of this node that is to blame.
+    /// Why this node should not lead, if one of its own parts is to blame.
     pub(super) fn unfit(&self) -> Option<Unfit> {
         if self.is_overtaken() {
             return Some(Unfit::StateMachine);
@@ -99,7 +115,8 @@ impl Watchdog {
         match self.apply_stall.or(self.commit_stall) {
             Some(Stall::Apply) => Some(Unfit::StateMachine),
             Some(Stall::Replication) => Some(Unfit::LargePackets),
-            // If no majority stores this leader's entries, the trouble is the others'.
+            // A commit stall does not count against this node: its entries reach the others, which
+            // do not store them.
             Some(Stall::Commit) | None => {
                 if self.is_segment_overdue {
                     Some(Unfit::SlowDisk)
@@ -118,6 +135,7 @@ impl Watchdog {
         self.is_segment_overdue
     }
 
+    /// The index that a voter must have applied, to be a better leader than this node.
     pub(super) fn apply_goal(&self) -> Option<LogIndex> {
         self.apply_lag.goal()
     }
@@ -145,6 +163,7 @@ impl Watchdog {
         self.unreached_at = Some(now);
     }
 
+    /// Whether the checks must go on although the group is idle.
     pub(super) fn needs_timer(&self) -> bool {
         self.stall().is_some() || self.log_end.is_some() || self.unreached_at.is_some()
     }
@@ -168,7 +187,8 @@ impl Watchdog {
             && self.is_long_stall(standstill, seen.now)
     }
 
-    /// Row 7. Only the segment ends it: the first entry of the next leader needs no room.
+    /// Row 7. Once overdue, the segment stays overdue until it is there, even if the log grows
+    /// meanwhile. A new leader's first entry needs no room, so growth is no sign of recovery.
     fn detect_overdue_segment(&mut self, seen: &LeadershipObservation) -> bool {
         let end = seen.status.last.index;
         let goal = if seen.awaits_segment { end.next() } else { end };
@@ -181,7 +201,8 @@ impl Watchdog {
     fn detect_apply_stall(&mut self, seen: &LeadershipObservation) -> Option<Stall> {
         let &LeadershipObservation { now, ref status, .. } = seen;
         self.apply_lag.observe(now, status, self.stall_timeout);
-        // A restore shows no progress until it ends.
+        // The restore of a snapshot shows no progress until it ends. So meanwhile the applied index
+        // is its own goal, and never counts as stuck.
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
         let goal = if is_restoring { status.applied } else { status.commit };
         self.apply = StuckIndex::track(self.apply, status.applied, goal, now);
@@ -199,6 +220,7 @@ impl Watchdog {
     /// Rows 1 to 3: why the commit index of a leader stands still, if it does.
     fn detect_commit_stall(&mut self, seen: &LeadershipObservation) -> Option<Stall> {
         let &LeadershipObservation { now, ref status, .. } = seen;
+        // Only a leader is expected to commit the rest of its log.
         let goal = if seen.leads() { status.last.index } else { status.commit };
         self.commit = StuckIndex::track(self.commit, status.commit, goal, now);
         let standstill = self.commit?;
@@ -228,7 +250,8 @@ impl Watchdog {
         let answers = |id| seen.is_active(id);
         let has_stored_more =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
-        // A snapshot for a peer comes from this node's disk.
+        // A snapshot for a peer comes from this node's disk. That disk may hang, if it has stored
+        // nothing beyond the commit index.
         let awaits_own_disk = |id| {
             let mut peers = status.peers.iter();
             status.durable <= status.commit
