@@ -1,5 +1,22 @@
-//! Forwarding of a request: tries nodes until one answers, or the [policy](crate::forward::retry), the
-//! deadline or the budget ends that.
+//! Forwarding of a client's request: the balancer tries nodes until one answers, or until the
+//! [retry policy](crate::forward::retry), the deadline or the retry budget stops it.
+//!
+//! A request passes these functions in turn:
+//!
+//! 1. `forward` lets identical reads share one request to a node.
+//! 2. `admit_and_forward` waits for a permit in the request's *lane*. A lane is a kind of request
+//!    with a limit of its own, such as writes or stale reads.
+//! 3. `forward_with_retries` tries the nodes in *rounds*: a round goes through all nodes.
+//! 4. `attempt` sends one *copy* of the request to one node.
+//!
+//! A write is *in doubt* once a node may have acted on one of its copies. Two headers keep it from
+//! counting twice. The cluster recognizes a copy by its `Idempotency-Key`. `Idempotency-Since` is a
+//! log index from before the first unanswered copy: the cluster refuses the write as *expired* if
+//! it has dropped keys from after that index.
+//!
+//! A node of another cluster may answer at a node's address. So each request names the cluster that
+//! the balancer *serves*, and other nodes refuse it with status 421. That cluster is *confirmed*
+//! once at least half of the addresses have belonged to it. Until then it may be the wrong one.
 
 mod attempt;
 pub(crate) mod budget;
@@ -48,10 +65,11 @@ use crate::request::ClientRequest;
 /// The balancer starts no retry with less time left than this.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 
-/// A longer answer is streamed, and not shared.
+/// The longest answer that identical reads share. A longer answer is streamed to one client.
 const PAGE_BYTES_MAX: u64 = 1 << 20;
 
-/// The part of a client's planned memory that is for long answers which wait.
+/// Each connection that the balancer allows adds this much to the memory budget for long answers
+/// that wait to be sent.
 const ANSWER_BYTES_PER_CLIENT: usize = 16 << 10;
 
 /// For a simulation: the balancer believes that no copy of a write can
@@ -95,13 +113,17 @@ impl RetryCounters {
 pub(crate) struct Forwarder {
     nodes: Arc<Nodes>,
     prober: Prober,
+    /// How long one attempt normally waits for its answer.
     try_timeout: Duration,
-    /// The try timeout is set, so no attempt gets more time.
+    /// The operator has set `--try-timeout`. Otherwise some attempts get more than `try_timeout`.
     is_try_timeout_exact: bool,
     writes: WritesTo,
     lane_limits: LaneLimits,
+    /// The memory for the bodies of requests.
     bodies: Arc<BodyBudget>,
+    /// The memory for long answers that wait to be sent.
     answers: AnswerBudget,
+    /// The sizes of earlier answers, which predict the cost of similar reads.
     sizes: AnswerSizes,
     retries: RetryCounters,
     budgets: RetryBudgets,
@@ -134,7 +156,8 @@ impl Forwarder {
         }
     }
 
-    /// Looks for the causes of slow requests: a new leader, or an outlier. Runs for ever.
+    /// Looks for the causes of slow requests: a new leader, or an *outlier*, which is a node that
+    /// is much slower than the others. Runs for ever.
     pub(crate) async fn watch_nodes(&self, config: &BalancerConfig) {
         tokio::join!(
             self.failover.run_leader_polling(&self.nodes, &self.prober),
@@ -170,6 +193,8 @@ impl Forwarder {
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).record_request(request.arrived);
         let _request = self.lane_limits.track_request();
+
+        // Identical reads form a batch. One of them sends the request, the *flight*, for all.
         let step = match request.coalescing_key(|| self.nodes.allow_coalescing()) {
             Some(key) => self.coalescer.next_step(key, request.deadline).await,
             None => ReadStep::Alone,
@@ -183,12 +208,20 @@ impl Forwarder {
                 // Boxed, so that the future of other requests stays small.
                 Box::pin(self.forward_and_share(request, flight)).await
             }
+            // The request goes for itself. The binding keeps a flight, if there is one, until the
+            // answer arrives: dropping the flight tells the next batch to go.
             _flight => self.admit_and_forward(request).await,
         };
+
+        // The client has sent no idempotency key, so the balancer has made one.
         if let Some(key) = &request.given_key {
             // After an unknown outcome, the client can repeat the request with this key.
             response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
         }
+
+        // An answer of an unconfirmed cluster may come from the wrong log. Tell the client so, and
+        // keep that log's index out of its session. A 421 keeps its header, which names the node's
+        // cluster.
         if request.targets_unconfirmed_cluster()
             && response.status() != StatusCode::MISDIRECTED_REQUEST
         {
@@ -199,7 +232,8 @@ impl Forwarder {
         response
     }
 
-    /// Forwards a read, and gives a copy of the answer to the others in its batch.
+    /// Forwards a read, and shares the answer with the other reads of its batch. If `flight` is
+    /// dropped without an answer, each of those reads sends a request of its own.
     async fn forward_and_share(
         &self,
         request: &mut ClientRequest,
@@ -210,9 +244,11 @@ impl Forwarder {
         if !is_small || request.targets_unconfirmed_cluster() {
             return response;
         }
+
         let (head, body) = response.into_parts();
         let limit = request.time_left().min(self.try_timeout);
         let Ok(Ok(body)) = timeout(limit, body.collect()).await.map(|it| it.map_err(drop)) else {
+            // The body broke off or came too late. Release the other reads, and read again.
             drop(flight);
             return self.admit_and_forward(request).await;
         };
@@ -221,6 +257,7 @@ impl Forwarder {
         response.map(ReplyBody::from)
     }
 
+    /// Waits for permits in the request's lane, and holds them during all attempts.
     async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
         let weight = request.cost.expected_weight(&self.sizes);
@@ -228,7 +265,9 @@ impl Forwarder {
         let Some(_permit) = permit.await else {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         };
-        // Before the first attempt, because the answer to a write that has run is never refused.
+
+        // A heavy write may get a long answer, which needs memory. Once a write has run, its answer
+        // is never refused. So the memory is checked before the first attempt.
         let is_heavy_write = request.is_write() && weight > 1;
         if is_heavy_write && !self.answers.admits_heavy_write() {
             let refusal = Problem::new(Code::Overloaded, AnswerBudget::FULL);
@@ -237,6 +276,7 @@ impl Forwarder {
         self.forward_with_retries(request, lane).await
     }
 
+    /// Makes attempts, and takes the step that the retry policy chooses after each.
     async fn forward_with_retries(
         &self,
         request: &mut ClientRequest,
@@ -245,8 +285,12 @@ impl Forwarder {
         let mut state = RetryState::new(request.retry_kind());
         let mut failures = Failures::default();
         let mut last_step = None;
+
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
+        // If `next_node` is set, it goes before the rest of the round.
         let mut next_node = round.next();
+        // If too many requests wait at the first choice, the round begins at another node, which
+        // relieves it.
         if let Some(first_choice) = &next_node
             && let Some(relief) = self.nodes.relief_for(first_choice, lane)
         {
@@ -254,42 +298,52 @@ impl Forwarder {
             next_node = None;
             round = self.nodes.attempt_order_from(Some(relief));
         }
+
         let limit = loop {
             let Some(node) = next_node.take().or_else(|| round.next()) else {
+                // All nodes of this round have failed.
                 let Some((next, pause)) = state.next_round() else { break AttemptLimit::Policy };
                 sleep(pause.min(request.time_left())).await;
                 state = next;
                 round = self.nodes.attempt_order_from(None);
                 continue;
             };
+
+            // This request comes from a balancer, and the node is a balancer too. Balancers can
+            // form a circle, so an unhealthy one may itself be waiting for this balancer.
             if request.is_relayed && node.is_balancer() && !node.is_healthy() {
-                continue; // It may be waiting for this balancer: see `loops`.
+                continue;
             }
             if let Some(step) = last_step
                 && let Err(limit) = self.admit_retry(request, step)
             {
                 break limit;
             }
+
             let result = self.attempt(&node, request, lane, state, &mut failures).await;
             let (next, step) = state.next_step(self.event_of(&result, &node, request));
             state = next;
             last_step = Some(step);
+
             match (step, result) {
                 (RetryStep::HandOn, AttemptResult::Answered(answer)) => return answer,
                 (RetryStep::HandOnWithoutRenewal, AttemptResult::Answered(mut answer)) => {
                     sim::probe("the key of a retry has expired");
+                    // The refusal offers a later index, with which the write could count twice.
                     answer.headers_mut().remove(IDEMPOTENCY_SINCE);
                     return answer;
                 }
                 (RetryStep::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id))) => {
                     return wrong_cluster(id).map(ReplyBody::from);
                 }
+                // The write has expired, and no time is left to send it with a later index.
                 (RetryStep::SameNode, AttemptResult::Answered(answer))
                     if request.time_left() < RETRY_MIN =>
                 {
                     return answer;
                 }
                 (RetryStep::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
+                // All other steps follow a failed attempt.
                 (_, result) => {
                     if step == RetryStep::FollowLeader
                         && let AttemptResult::LeaderChanged(new) = &result
@@ -311,6 +365,7 @@ impl Forwarder {
         self.give_up(request, lane, state, failures, limit)
     }
 
+    /// The answer to a request for which `limit` allows no further attempt.
     fn give_up(
         &self,
         request: &ClientRequest,
@@ -319,6 +374,7 @@ impl Forwarder {
         mut failures: Failures,
         limit: AttemptLimit,
     ) -> Response<ReplyBody> {
+        // The request has only waited for busy connections, so the balancer itself is overloaded.
         if failures.lacked_only_a_permit() && !state.is_in_doubt() {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         }
@@ -326,6 +382,8 @@ impl Forwarder {
         failures.into_response(request, state, limit)
     }
 
+    /// Checks that there is time for the retry that `step` asks for. If the retry is charged, this
+    /// also takes it from the retry budget.
     fn admit_retry(&self, request: &ClientRequest, step: RetryStep) -> Result<(), AttemptLimit> {
         if request.time_left() < RETRY_MIN {
             return Err(AttemptLimit::Deadline);
@@ -340,8 +398,9 @@ impl Forwarder {
         Ok(())
     }
 
-    /// The leader, if the request should go there first, which saves forwarding; for other reads a
-    /// near node.
+    /// The node to try first, or `None` for the next one in the rotation. Writes and reads at the
+    /// level `leader` prefer the leader, which saves a follower the forwarding. Other reads prefer
+    /// a near node.
     fn preferred_node(&self, request: &ClientRequest) -> Option<Arc<Node>> {
         let prefers_leader = match self.writes {
             WritesTo::Leader => request.prefers_leader(),
@@ -356,7 +415,7 @@ impl Forwarder {
         }
     }
 
-    /// The row of the policy for this result.
+    /// Translates the result of an attempt into the input of the retry policy.
     fn event_of(&self, result: &AttemptResult, node: &Node, request: &ClientRequest) -> AttemptEnd {
         match result {
             AttemptResult::Answered(answer) if is_expired(answer) => AttemptEnd::KeyExpired,
@@ -364,6 +423,7 @@ impl Forwarder {
                 AttemptEnd::Answered { is_final: is_final_for_all_attempts(answer) }
             }
             AttemptResult::Refused(refused) => {
+                // If the leader sheds a write, it is useless to send the write through a follower.
                 let is_shed = refused.is_overload()
                     && request.is_write()
                     && !request.is_upload()
@@ -371,11 +431,13 @@ impl Forwarder {
                 let cause = if is_shed { Cause::Shed } else { refused.cause() };
                 AttemptEnd::Refused(refused.outcome, cause)
             }
+            // The node belongs to the served cluster, and the client has named another one.
             AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if request.names_cluster && self.nodes.cluster_id().as_ref() == Some(id) =>
             {
                 AttemptEnd::WrongCluster
             }
+            // The node belongs to the confirmed cluster, which the request did not name.
             AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if self.nodes.served_cluster().is_some_and(|it| it.is_confirmed && it.id == id) =>
             {
@@ -397,7 +459,8 @@ impl Forwarder {
         }
     }
 
-    /// Gives the request the cluster and the index of this attempt, and sends it.
+    /// Sets the request's cluster and `Idempotency-Since` for this attempt, sends the request, and
+    /// learns from the answer.
     async fn attempt(
         &self,
         node: &Arc<Node>,
@@ -406,7 +469,8 @@ impl Forwarder {
         state: RetryState,
         failures: &mut Failures,
     ) -> AttemptResult {
-        // Only the cluster that may have applied a write knows its key.
+        // Only the cluster that may have applied a write knows its idempotency key. So a write in
+        // doubt keeps naming the confirmed cluster of its earlier attempt.
         let keeps_cluster = state.is_in_doubt() && failures.is_cluster_confirmed == Some(true);
         if !keeps_cluster {
             let cluster = self.nodes.served_cluster();
@@ -416,8 +480,12 @@ impl Forwarder {
         if state.takes_latest_index() {
             request.headers.insert(IDEMPOTENCY_SINCE, self.nodes.index().into());
         }
+
         let result = self.send_and_judge_node(node, request, lane, failures).await;
         if let AttemptResult::Answered(answer) = &result {
+            // Keep the answer's log index for the `Idempotency-Since` of later attempts. An index
+            // has a meaning only in the served cluster's log. The refusal of an expired write
+            // brings the index for its next copy.
             let named_cluster = request.headers.get(RAFT_CLUSTER);
             let is_from_served_cluster = named_cluster.is_some_and(|id| self.nodes.serves(id));
             if is_from_served_cluster || is_expired(answer) {
@@ -427,7 +495,8 @@ impl Forwarder {
                 request.cost.record_answer(&self.sizes, answer.body().length());
             }
             if !answer.status().is_server_error() {
-                // This node could answer in time, so the late ones have a problem.
+                // This node could answer the request in time. So the nodes at which earlier
+                // attempts timed out were at fault, and not the request.
                 for late in failures.late.drain(..) {
                     late.count_as_node_error(node);
                 }
@@ -437,6 +506,7 @@ impl Forwarder {
     }
 }
 
+/// Tells a simulation which rare cases it has reached, and what the balancer believes of a write.
 fn report_to_simulation(failed: &AttemptResult, request: &ClientRequest, state: RetryState) {
     if !raft_env::is_simulated() {
         return;
@@ -449,8 +519,8 @@ fn report_to_simulation(failed: &AttemptResult, request: &ClientRequest, state: 
         AttemptResult::LeaderChanged(_) => sim::probe("a request follows a new leader"),
         _ => {}
     }
-    // A request that names its cluster may come from another balancer, which has taken this address
-    // for a node's. Only that balancer knows of the earlier copies.
+    // A request that names its cluster may come from another balancer, which has this balancer
+    // among its nodes. Only that other balancer knows whether it has sent earlier copies.
     if request.is_write()
         && !request.names_cluster
         && !state.is_in_doubt()
@@ -460,12 +530,14 @@ fn report_to_simulation(failed: &AttemptResult, request: &ClientRequest, state: 
     }
 }
 
-/// Whether this is the refusal `idempotency_key_expired`, of a copy that has had no effect.
+/// Whether this is the refusal `idempotency_key_expired`, which offers a later `Idempotency-Since`.
+/// The refused copy has had no effect.
 fn is_expired<B>(answer: &Response<B>) -> bool {
     !answer.status().is_success() && answer.headers().contains_key(IDEMPOTENCY_SINCE)
 }
 
-/// Whether a read takes the answer to another: a failure only if it has no time to try for itself.
+/// Whether a read accepts the answer that another read of its batch has got. It accepts a server
+/// error only if it has no time left for an attempt of its own.
 fn is_as_good_as_own(shared: &Response<Bytes>, request: &ClientRequest) -> bool {
     match shared.status() {
         StatusCode::OK | StatusCode::NOT_MODIFIED => true,

@@ -1,4 +1,9 @@
-//! The result of one attempt: what a node's answer means for the request, and for the node.
+//! The result of one *attempt*, in which the balancer sends a request to one node, and the
+//! classification of the node's answer.
+//!
+//! A node refuses a request with a *problem*: a JSON body that has a code, says whether the write
+//! may have been applied, and advises whether to retry. The balancer reads that advice, and so
+//! tells answers for the client from refusals after which it can try another node.
 
 use http::{Method, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Limited};
@@ -13,37 +18,40 @@ use crate::nodes::cluster::ClusterClaim;
 use crate::problem::{Outcome, Retry};
 use crate::request::{ClientRequest, remove_hop_by_hop};
 
-/// Refusals whose cause a retry does not remove: an overloaded cluster, and a leader with a full
-/// disk that no other node can replace.
+/// The codes of refusals whose cause a retry does not remove: an overloaded cluster, and a leader
+/// with a full disk that no other node can replace.
 const LASTING: [&str; 2] = ["overloaded", "disk_full"];
 
 /// How one attempt ended.
 pub(crate) enum AttemptResult {
-    /// With an answer for the client.
+    /// The node has given an answer for the client.
     Answered(Response<ReplyBody>),
-    /// With a refusal. Another node may accept the request.
+    /// The node has refused the request, and another node may accept it.
     Refused(Box<Rejection>),
-    /// With the node's word that the request names another cluster than its own. It has not acted.
+    /// The node has not acted, because the request names another cluster. The claim is the cluster
+    /// that the node reports as its own.
     Misdirected(ClusterClaim),
-    /// Without a connection: the node has not seen the request.
+    /// No node has seen the request, usually because there is no connection.
     Unreachable(String),
-    /// Unsent, because all separate connections to the node stayed busy.
+    /// Nothing was sent, because all connections that the request may use at this node stayed busy.
     NoPermit,
-    /// Unsent, because waiting for a connection made no more sense.
+    /// Nothing was sent, because the balancer stopped waiting for a connection, for this reason.
     Withdrawn(&'static str),
-    /// With the need for a separate connection. If the request `was_sent`, the node may have run it.
+    /// The request needs a connection of its own, in place of the multiplexed one that requests
+    /// share. If the request `was_sent`, the node may have run it.
     Diverted { was_sent: bool },
-    /// After the request was sent, without an answer of a node.
+    /// The request was sent, and no answer of a node came. This counts against the node.
     Broken(String),
     /// Like `Broken`, but the node need not be at fault.
     Abandoned(String),
-    /// Like `Broken`, but the node answers no probes either. The request may be the cause.
+    /// Like `Broken`, but the node does not answer the balancer's health probes either.
     Stalled,
-    /// Without an answer, from a node that is much later than the others. The request may be the cause.
+    /// The balancer stopped waiting for the answer, because the node is much slower than others.
     Overtaken,
-    /// Without an answer, at the end of a [pin](crate::forward::poison). The request may be the cause.
+    /// The request was suspected of stalling nodes, and so was [pinned](crate::forward::poison) to
+    /// this node. The pin has ended without an answer.
     Unpinned,
-    /// Without an answer, because the leader has changed.
+    /// The balancer stopped waiting for the answer, because the leader has changed.
     LeaderChanged(Successor),
 }
 
@@ -55,7 +63,7 @@ pub(crate) struct Rejection {
 }
 
 impl AttemptResult {
-    /// Whether the request leaves a node that it may have stalled.
+    /// Whether the request leaves a node that seems to hang. The request itself may be the cause.
     pub(crate) fn leaves_stalled(&self) -> bool {
         matches!(
             self,
@@ -88,7 +96,7 @@ impl Rejection {
         self.code == "overloaded"
     }
 
-    /// Whether a balancer has refused the request, because it could pass it to no node.
+    /// Whether the supposed node is another balancer, which could pass the request to no node.
     pub(crate) fn is_dead_end(&self) -> bool {
         self.code == "no_node_reachable" && self.outcome == Outcome::NotApplied
     }
@@ -105,8 +113,10 @@ impl Rejection {
 }
 
 /// Whether an answer also holds for the earlier attempts of the same write, which a node may have
-/// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
-/// other refusal is that of one node at one moment.
+/// applied or may still apply. Only a decision that the cluster has recorded under the write's
+/// idempotency key does. Any other refusal comes from one node at one moment.
+///
+/// If the answer has no header that tells, only a success counts as recorded.
 pub(crate) fn is_final_for_all_attempts<B>(answer: &Response<B>) -> bool {
     match answer.headers().get(IDEMPOTENCY_RECORDED) {
         Some(recorded) => recorded == "true",
@@ -114,7 +124,7 @@ pub(crate) fn is_final_for_all_attempts<B>(answer: &Response<B>) -> bool {
     }
 }
 
-/// Separates a node's answers for the client from refusals after which another node may accept the request.
+/// Classifies a node's answer, and prepares its head for the client.
 pub(crate) async fn classify_response(
     mut answer: Response<Body>,
     request: &ClientRequest,
@@ -126,13 +136,16 @@ pub(crate) async fn classify_response(
     if status == StatusCode::MISDIRECTED_REQUEST {
         return AttemptResult::Misdirected(ClusterClaim::from_headers(answer.headers()));
     }
+
     let headers = answer.headers_mut();
     remove_hop_by_hop(headers);
-    // Nodes send these two only with their cluster's id, which most answers lack.
+    // `Coalesce-By` is meant for the balancer only. Nodes send it only together with
+    // `Raft-Cluster`, which most answers lack.
     if headers.contains_key(RAFT_CLUSTER) {
         headers.remove(COALESCE_BY);
     }
     *answer.version_mut() = Version::HTTP_11;
+
     if may_be_retryable_rejection(&answer) {
         Box::pin(classify_problem(answer, request)).await
     } else {
@@ -140,15 +153,17 @@ pub(crate) async fn classify_response(
     }
 }
 
+/// Reads the problem in the body of a refusal, and follows its advice on retries.
 async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> AttemptResult {
     let (head, body) = answer.into_parts();
     let body = match Body::new(Limited::new(body, REFUSAL_BYTES_MAX)).collect().await {
         Ok(body) => body.to_bytes(),
         Err(error) => return AttemptResult::Broken(format!("an answer broke off: {error}")),
     };
+
     let RetryAdvice { code, outcome, retry } = match serde_json::from_slice(&body) {
         Ok(advice) => advice,
-        // The answer to HEAD has no body that says more.
+        // The answer to HEAD has no body, and so no advice. HEAD only reads, so a retry is safe.
         Err(_) if request.method == Method::HEAD && head.status.is_server_error() => RetryAdvice {
             code: "overloaded".to_owned(),
             outcome: Outcome::NotApplied,
@@ -159,13 +174,16 @@ async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> At
         }
     };
     if code == "tls_required" {
-        // This is not the client's fault, and the node has not read the request.
+        // The balancer's configuration is at fault, not the client. The node has not read the
+        // request.
         let why = "it uses TLS: name it with https:// in --nodes";
         return AttemptResult::Unreachable(why.to_owned());
     }
+
     let response = Response::from_parts(head, ReplyBody::from(body));
     let may_retry = match retry {
         Retry::Safe => true,
+        // Every copy of an idempotent write has the same key.
         Retry::SameKeyOnly => request.is_idempotent(),
         Retry::Never => false,
     };
@@ -176,6 +194,8 @@ async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> At
     }
 }
 
+/// Whether the answer is a problem that the balancer has to read. Status 400 is among these
+/// because `tls_required` has it.
 fn may_be_retryable_rejection(answer: &Response<Body>) -> bool {
     let statuses =
         [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_REQUEST];

@@ -2,10 +2,12 @@
 //! would multiply the load of nodes that are slow because they are overloaded.
 //!
 //! A retry counts only if the attempt before it may have cost a node work. It does not count if
-//! that node was unreachable or refused immediately, or after an election, so the budget does not
-//! hinder a failover. When a leader is killed, each request that it was handling is sent again
-//! once. These are as many as arrive while one request runs. If that takes less than a fifth of
-//! [`WINDOW`], the default budget, a fifth of the requests in the window, covers them.
+//! that node was unreachable or refused immediately, or if the retry follows a new leader. So the
+//! budget does not hinder a failover.
+//!
+//! When a leader is killed, the retries of the requests that it was handling do count. By default
+//! the budget is a fifth of the requests in [`WINDOW`], which is the traffic of two seconds. So it
+//! covers these retries as long as a request takes less than two seconds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -40,7 +42,7 @@ impl RetryBudgets {
     }
 }
 
-/// The budget of one kind of requests to all nodes.
+/// The budget for reads or for writes. It covers all nodes together.
 #[derive(Debug)]
 pub(crate) struct RetryBudget {
     percent: u32,
@@ -61,10 +63,12 @@ pub(crate) struct BudgetSnapshot {
     pub(crate) denied: u64,
 }
 
+/// A ring of counts, with one step for each second of the window.
 #[derive(Debug)]
 struct SlidingWindow {
     /// When the newest step began.
     begun: Instant,
+    /// The position of the newest step in `steps`.
     newest: usize,
     steps: [StepCounts; STEPS],
 }
@@ -99,6 +103,7 @@ impl RetryBudget {
         true
     }
 
+    /// Whether a retry is left. This does not take it.
     pub(crate) fn has_room(&self, now: Instant) -> bool {
         let state = self.status_report(now);
         state.retries < state.retries_max
@@ -123,7 +128,7 @@ impl RetryBudget {
 }
 
 impl SlidingWindow {
-    /// The current step, after clearing those that have left the window.
+    /// Moves the window to `now`, clears the steps that have left it, and returns the newest step.
     fn advance(&mut self, now: Instant) -> &mut StepCounts {
         let passed = now.saturating_duration_since(self.begun).as_secs();
         for _ in 0..passed.min(STEPS as u64) {

@@ -1,13 +1,16 @@
-//! Request coalescing: identical reads of a page, or probes, share one request to a node.
+//! Request coalescing: identical reads share one request to a node. This is for reads of a *page*,
+//! such as the top of a ranking, and for the readiness probe that games send before a score.
 //!
 //! A read shares only a request that is sent after the read has arrived. So the node's state is as
 //! fresh as if it had got the read itself, and a linearizable read stays linearizable.
 //!
-//! The first read of a page is sent at once. Those that arrive while it is in flight form a batch.
-//! The first of them sends it when an earlier one is answered, when [`BATCH_TARGET`] have joined, or
-//! after [`LINGER_MAX`].
+//! A request to a node is a *flight*. The first read of a page is sent at once, in a flight of its
+//! own. Reads that arrive during a flight form a *batch*, which is *open* to more reads until it is
+//! sent. The first read of a batch sends the flight for all. It does so when an earlier flight
+//! ends, when [`BATCH_TARGET`] reads have joined, or after [`LINGER_MAX`].
 //!
-//! Reads are not coalesced if they have a player token, or while a node has `--rate-limit`.
+//! The caller does not coalesce pages that a node must count for a rate limit: those with a player
+//! token, and all pages while a node has `--rate-limit`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -20,40 +23,45 @@ use raft_env::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-/// How long a batch waits for a slow or distant node.
+/// The longest time that a batch stays open, if the earlier flight is at a slow or distant node.
 const LINGER_MAX: Duration = Duration::from_millis(2);
 
-/// Enough reads to pay for a request. If all waited for one batch, the balancer would idle while
-/// the node works.
+/// A batch with this many reads is worth a request, and is sent at once. If all reads waited in one
+/// batch, the balancer would idle while the node works.
 const BATCH_TARGET: usize = 24;
 
-/// Reads with the same time limit may join in another order than their deadlines were set.
+/// The tolerance in comparing deadlines. Reads with the same time limit may reach a batch in a
+/// slightly different order than the one in which they got their deadlines.
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
 
+/// The answer for a batch, or `None` until it has arrived.
 type SharedAnswer = Option<Response<Bytes>>;
 
-/// The pages that are being read. Its size is bounded by the requests in progress.
+/// The pages that are being read, by their keys. A page is removed when its last flight ends.
 #[derive(Debug, Default)]
 pub(crate) struct Coalescer(Mutex<HashMap<Bytes, Flights>>);
 
 /// The requests for one page.
 #[derive(Debug, Default)]
 struct Flights {
-    /// The number of [`Flight`]s.
+    /// The number of [`Flight`]s, including that of the open batch.
     count: usize,
-    /// The batch that is not sent yet, and the deadline of its request.
+    /// The batch that is not sent yet.
     open: Option<OpenBatch>,
-    /// The reads that have joined it.
+    /// The number of reads that have joined the open batch after its first read.
     joined: usize,
+    /// Tells the first read of the open batch to send it.
     send_now: Arc<Notify>,
 }
 
 #[derive(Debug)]
 struct OpenBatch {
     answer: watch::Receiver<SharedAnswer>,
+    /// The deadline of the read that will send the batch.
     deadline: Instant,
 }
 
+/// The part that a read plays in its batch.
 enum Role<'a> {
     Waiter(watch::Receiver<SharedAnswer>),
     Sender { flight: Flight<'a>, send_now: Arc<Notify> },
@@ -61,29 +69,33 @@ enum Role<'a> {
 
 /// The next step of a read.
 pub(crate) enum ReadStep<'a> {
-    /// It is answered by a copy of this.
+    /// Another read has got this answer for the batch.
     Shared(Response<Bytes>),
-    /// It is sent now, also for the others in its batch.
+    /// The caller sends the read now, and shares the answer through the flight.
     Send(Flight<'a>),
-    /// It is sent for itself.
+    /// The caller sends the read, and shares nothing.
     Alone,
 }
 
-/// The request of a batch. If it is dropped without an answer, the others go alone.
+/// The request of a batch. If it is dropped without an answer, the batch's other reads go alone.
 pub(crate) struct Flight<'a> {
     coalescer: &'a Coalescer,
     key: Bytes,
+    /// It is `None` for the first read of a page, which no other read may join.
     answer: Option<watch::Sender<SharedAnswer>>,
+    /// Other reads can still join this flight's batch.
     is_open: bool,
 }
 
 impl Coalescer {
-    /// Waits for a read's next step. Reads with the same `key` must get the same answer from a node.
+    /// Waits for a read's next step. Reads with the same `key` must get the same answer from a
+    /// node.
     pub(crate) async fn next_step(&self, key: Bytes, deadline: Instant) -> ReadStep<'_> {
         let role = {
             let mut pages = lock(&self.0);
             let flights = pages.entry(key.clone()).or_default();
             match &flights.open {
+                // This read could miss its deadline while it waits for the batch's answer.
                 Some(batch) if batch.deadline > deadline + DEADLINE_SLACK => {
                     return ReadStep::Alone;
                 }
@@ -95,6 +107,7 @@ impl Coalescer {
                     Role::Waiter(batch.answer.clone())
                 }
                 None => {
+                    // This read begins a flight. If another flight is under way, it opens a batch.
                     flights.joined = 0;
                     flights.count += 1;
                     let is_open = flights.count > 1;
@@ -110,14 +123,18 @@ impl Coalescer {
                 }
             }
         };
+
         match role {
             Role::Waiter(mut answer) => match answer.wait_for(Option::is_some).await.as_deref() {
                 Ok(Some(response)) => ReadStep::Shared(response.clone()),
+                // The flight was dropped without an answer.
                 _ => ReadStep::Alone,
             },
             Role::Sender { mut flight, send_now } => {
                 if flight.is_open {
                     let _ = timeout(LINGER_MAX, send_now.notified()).await;
+                    // The batch closes before it is sent, so no read shares a request that is older
+                    // than the read itself.
                     flight.close();
                 }
                 ReadStep::Send(flight)
@@ -160,6 +177,7 @@ impl Drop for Flight<'_> {
         if flights.count == 0 {
             pages.remove(&self.key);
         } else if flights.open.is_some() {
+            // The open batch is waiting for an earlier flight to end.
             flights.send_now.notify_one();
         }
     }

@@ -1,13 +1,18 @@
-//! The first half of an attempt: getting a connection to the node. Nothing is sent yet, so the
-//! request can leave at any time, and only a failed connect counts against the node.
+//! The first half of an *attempt* at one node: getting a connection to it. Nothing is sent yet, so
+//! the request can leave for another node at any time. Only a failed connect counts against the
+//! node's health.
 //!
-//! Most requests share the multiplexed connection, and wait while it opens. These take a separate
-//! connection: streams, admin requests, long bodies, and reads whose answer is expected to be long,
-//! because that of a similar read was. So do all requests while the multiplexed connection cannot
-//! be opened, or its opening is stuck although the node answers probes.
+//! Most requests share one multiplexed connection to the node, the *mux*, and wait while it opens.
+//! These requests take a *separate* connection instead:
 //!
-//! A separate connection has no pings. If it dies silently, a write at the leader can wait until
-//! its deadline.
+//! - streams, an operator's requests, and requests with a long body,
+//! - reads whose answer is expected to be long, because a similar read had a long answer,
+//! - all requests while the mux cannot be opened, or its opening is stuck although the node answers
+//!   the balancer's health probes.
+//!
+//! A separate connection needs a *permit*: each *lane*, or kind of request, has a limited number of
+//! them for each node. It has no pings, so if it dies silently, a write at the leader can wait
+//! until its deadline.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +46,7 @@ pub(super) enum Channel {
 
 #[expect(clippy::result_large_err, reason = "the caller returns this type also on success")]
 impl Forwarder {
+    /// Returns a connection for this attempt, or else the result with which the attempt ends.
     pub(super) async fn connect(
         &self,
         node: &Arc<Node>,
@@ -48,13 +54,16 @@ impl Forwarder {
         lane: Lane,
         failures: &mut Failures,
     ) -> Result<Channel, AttemptResult> {
-        // A node would find that out by rendering the answer, and then have to render it again.
+        // The mux carries no long answers. A node would notice the length only after rendering the
+        // answer, and would have to render it again for a separate connection.
         let is_too_long = request.cost.expected_bytes(&self.sizes) > ANSWER_BYTES_MAX;
         let may_use_mux = !failures.needs_separate && !is_too_long && fits_mux(request);
+        // An earlier attempt's demand for a separate connection holds for one attempt only.
         failures.needs_separate = false;
         if may_use_mux && let Some(mux) = node.mux().get() {
             return Ok(Channel::Mux(mux));
         }
+
         let had_no_permit = failures.had_no_permit;
         // Boxed, so that the future of a multiplexed request stays small.
         Box::pin(async {
@@ -67,6 +76,8 @@ impl Forwarder {
         .await
     }
 
+    /// Waits for the mux if the request may use it, and otherwise for a separate connection.
+    /// `had_no_permit` says that an earlier attempt has waited for a permit in vain.
     async fn wait_for_channel(
         &self,
         node: &Node,
@@ -75,12 +86,15 @@ impl Forwarder {
         may_use_mux: bool,
         had_no_permit: bool,
     ) -> Result<Channel, AttemptResult> {
-        // Half, to leave time for another node, and not again at each.
+        // The request waits for half of its time, which leaves time for another node. If it has
+        // waited for a permit in vain before, it does not wait again at each node.
         let wait = if had_no_permit { Duration::ZERO } else { request.time_left() / 2 };
         let wait_end = Instant::now() + wait;
+
         if may_use_mux {
-            // A far node needs most of a request's time for a multiplexed connection, but may have
-            // an idle connection.
+            // Opening a mux to a far node can take most of a request's time. If the node is
+            // healthy, the request goes on to a separate connection at `wait_end`, because one may
+            // be idle.
             let is_healthy_at_wait_end = async {
                 sleep_until(wait_end).await;
                 node.is_healthy()
@@ -94,6 +108,7 @@ impl Forwarder {
                 }
             }
         }
+
         let separate = async {
             let connections = node.connections(lane);
             if connections.taken() == lane.connections_per_node() {
@@ -112,6 +127,7 @@ impl Forwarder {
                 () = sleep_until(request.deadline) => Err(AttemptResult::Withdrawn(NO_CONNECTION)),
             }
         };
+        // If the mux is open, or opens before a separate connection is ready, the request takes it.
         tokio::select! {
             biased;
             mux = node.mux().wait_open(), if may_use_mux => Ok(Channel::Mux(mux)),
@@ -119,19 +135,24 @@ impl Forwarder {
         }
     }
 
+    /// Resolves when connecting has taken too long, and another node has passed a probe meanwhile.
+    /// Slowness that all nodes share is no reason to leave this one.
     async fn wait_connect_overdue(&self, node: &Node) {
-        // TCP, TLS and the first probe take a round trip each.
+        // A new connection needs a round trip each for TCP, for TLS and for a first probe.
         let round_trips = 3 * node.lock_round_trips().latest();
         sleep(self.try_timeout + round_trips).await;
         self.prober.wait_outpaced(node).await;
     }
 
-    /// Resolves when there is evidence that the request waits at the wrong node.
+    /// Resolves when there is evidence that the request waits at the wrong node: the node has
+    /// stopped answering probes, it is much slower than the others, or the leader has changed.
     async fn wait_for_better_node(&self, node: &Arc<Node>) -> AttemptResult {
         let led_by = self.nodes.last_leader();
         let successor = async {
             sleep(SLOW).await;
+            // The request is slow. Have the speed of the nodes compared soon.
             self.outliers.hurry();
+            // The node has not seen the request, so the request cannot be what has stalled it.
             let may_leave_stalled = true;
             self.failover.wait_for_new_leader(node, led_by, may_leave_stalled).await
         };
@@ -143,7 +164,8 @@ impl Forwarder {
                 self.nodes.record_leader_change(&successor.leader, led_by);
                 AttemptResult::Withdrawn(LEADER_CHANGED)
             }
-            // A node that is down raises no further alarm.
+            // `wait_unresponsive` does not resolve for a node that is down already. The request
+            // leaves such a node once another node has passed a probe.
             () = self.prober.wait_outpaced(node), if node.is_down() => {
                 AttemptResult::Unreachable(NO_CONNECTION.to_owned())
             }

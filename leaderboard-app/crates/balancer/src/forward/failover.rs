@@ -1,8 +1,8 @@
 //! Failover: finds requests that wait for a leader which the cluster has replaced.
 //!
 //! A leader that has vanished, is cut off or hangs cannot tell its clients about its successor, and
-//! neither can a follower that has forwarded to it. So while any request is slow, the balancer polls
-//! all nodes for their leader. A slow request alone causes no retry: only an election does.
+//! neither can a follower that has forwarded to it. So while any request is slow, the balancer
+//! polls all nodes for their leader. A slow request alone causes no retry: only an election does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::nodes::Nodes;
 use crate::nodes::node::{Node, header_u64};
 use crate::nodes::probe::Prober;
 
-/// An attempt that takes this long is slow. An election after a leader's silence takes longer.
+/// An attempt that takes this long is slow, and starts the polling. That is early enough, because
+/// an election after a leader's silence takes longer.
 pub(crate) const SLOW: Duration = Duration::from_millis(100);
 
 /// Stands for the id of a leader that is not known.
@@ -25,21 +26,24 @@ pub(super) const NO_LEADER: u64 = 0;
 /// The pause between two polls of one node.
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
-/// After this time polling begins again, with the nodes that are in use then.
+/// After this time the polling restarts, because the balancer's list of nodes may have changed.
 const POLLING_MAX: Duration = Duration::from_secs(10);
 
 /// Which leader each node names, while requests are slow.
 #[derive(Debug, Default)]
 pub(crate) struct Failover {
-    /// Each slow request holds a receiver.
+    /// One report for each node. Each slow request holds a receiver, so the channel is closed while
+    /// no request is slow.
     reports: watch::Sender<Vec<LeaderReport>>,
+    /// Wakes the polling when a request becomes slow.
     is_needed: Notify,
 }
 
 #[derive(Debug)]
 struct LeaderReport {
     node: Arc<Node>,
-    /// 0 if the node knows no leader; `None` if it has not answered.
+    /// The id of the leader that the node names, or `NO_LEADER`. It is `None` if the node has not
+    /// answered the last poll.
     leader: Option<u64>,
 }
 
@@ -47,7 +51,7 @@ struct LeaderReport {
 #[derive(Debug)]
 pub(crate) struct Successor {
     pub(crate) leader: Arc<Node>,
-    /// The node that has the request gives no sign of life.
+    /// The node at which the request waits gives no sign of life, so it may have *stalled*.
     pub(crate) leaves_stalled: bool,
 }
 
@@ -56,14 +60,18 @@ impl Failover {
     pub(crate) async fn run_leader_polling(&self, nodes: &Nodes, prober: &Prober) {
         loop {
             if self.reports.is_closed() {
+                // No request is slow.
                 self.is_needed.notified().await;
                 continue;
             }
+
             let mut all = nodes.all().to_vec();
             all.retain(|node| !nodes.is_in_other_cluster(node));
             let unknown = |node: &Arc<Node>| LeaderReport { node: Arc::clone(node), leader: None };
             self.reports.send_replace(all.iter().map(unknown).collect());
             let polls = all.iter().enumerate().map(|(at, node)| self.poll_node(at, node, prober));
+            // The polls never end by themselves. They are dropped when the last slow request has
+            // gone, or after `POLLING_MAX`.
             tokio::select! {
                 _ = join_all(polls), if !all.is_empty() => {}
                 _ = timeout(POLLING_MAX, self.reports.closed()) => {}
@@ -72,6 +80,7 @@ impl Failover {
         }
     }
 
+    /// Keeps the report at the position `at` up to date. Runs until it is dropped.
     async fn poll_node(&self, at: usize, node: &Arc<Node>, prober: &Prober) {
         let keeps_connection = true;
         loop {
@@ -91,14 +100,14 @@ impl Failover {
         }
     }
 
-    /// Waits until a request that is pending at `node` should be sent again, to a new leader. A majority
-    /// of the nodes must name that leader, and one of these must hold:
+    /// Waits until a request that is pending at `node` should be sent again, to a new leader. A
+    /// majority of the nodes must name that leader, and one of these must hold:
     ///
-    /// - It is not `led_by`, the leader when the request was sent (0 if unknown).
-    /// - It is not `node`, and `node` names another leader or none, so it cannot forward the request.
+    /// - The leader differs from `led_by`, the leader when the request was sent (or `NO_LEADER`).
+    /// - `node` is not the leader and does not name it, so `node` cannot forward the request.
     ///
-    /// Unless `may_leave_stalled`, this also waits until `node` names the new leader or none, which
-    /// shows that it is not stalled.
+    /// Unless `may_leave_stalled`, this also waits until `node` shows that it has not stalled, by
+    /// naming the new leader or no leader.
     pub(crate) async fn wait_for_new_leader(
         &self,
         node: &Arc<Node>,
@@ -120,15 +129,19 @@ impl Failover {
     }
 }
 
+/// Checks the conditions of `wait_for_new_leader` once, except for the one about a stall.
 fn find_new_leader(
     reports: &[LeaderReport],
     node: &Arc<Node>,
     led_by: &mut u64,
 ) -> Option<Successor> {
     let (leader_id, leader) = leader_of_majority(reports)?;
+    // If no leader was known when the request was sent, later calls compare with the first leader
+    // that a majority names.
     if *led_by == NO_LEADER {
         *led_by = leader_id;
     }
+
     let report_of_node = reports.iter().find(|report| Arc::ptr_eq(&report.node, node));
     let named_by_node = report_of_node.and_then(|report| report.leader);
     let has_leader_changed = *led_by != leader_id;
@@ -137,11 +150,14 @@ fn find_new_leader(
     if !has_leader_changed && !cannot_forward {
         return None;
     }
-    // An answer that names the former leader may be from before the stall.
+
+    // A report that names the former leader is no sign of life: it may be from before a stall.
     let is_alive = named_by_node == Some(leader_id) || named_by_node == Some(NO_LEADER);
     Some(Successor { leader: Arc::clone(leader), leaves_stalled: !is_alive })
 }
 
+/// The node that a majority names as the leader, and its id. A deposed leader may still name
+/// itself, but no majority does.
 fn leader_of_majority(reports: &[LeaderReport]) -> Option<(u64, &Arc<Node>)> {
     for LeaderReport { node, .. } in reports {
         let Some(id) = node.id() else { continue };

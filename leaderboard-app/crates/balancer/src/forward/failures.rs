@@ -1,5 +1,8 @@
-//! The failed attempts of one request: the nodes that it may have stalled, and the answer if no
-//! node gives one.
+//! What one request remembers of its failed attempts at nodes. Later attempts use it, and if no
+//! node answers, it becomes the error for the client.
+//!
+//! A write is *in doubt* if a node may have applied it. The error then has the outcome `unknown`,
+//! and never `not_applied`.
 
 use std::sync::Arc;
 
@@ -21,25 +24,33 @@ pub(crate) const LEADER_CHANGED: &str = "the leader changed";
 /// Why there is no further attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AttemptLimit {
+    /// The retry policy has given up.
     Policy,
+    /// The request has too little time left.
     Deadline,
+    /// The retry budget is spent.
     Budget,
 }
 
 #[derive(Default)]
 pub(crate) struct Failures {
     pub(crate) count: u32,
-    /// Nodes that had enough time and did not answer.
+    /// Attempts that timed out although the node had enough time. They count against their nodes
+    /// if another node answers the request.
     pub(crate) late: Vec<TimedOutAttempt>,
-    /// Whether the cluster of the last attempt was confirmed; `None` if none was known.
+    /// Whether the balancer had confirmed that the cluster of the last attempt is the right one,
+    /// because enough of its nodes belong to it. It is `None` if the balancer knew no cluster.
     pub(crate) is_cluster_confirmed: Option<bool>,
+    /// More nodes answer for other clusters than for the confirmed one, as after a restore.
     pub(crate) is_cluster_replaced: bool,
+    /// The nodes that seemed to hang while they had this request.
     pub(crate) stalled: StalledNodes,
-    /// The request has waited in vain for a separate connection.
+    /// The request has waited in vain for a permit to use a connection of its own.
     pub(crate) had_no_permit: bool,
     /// The next attempt cannot use the multiplexed connection.
     pub(crate) needs_separate: bool,
-    /// Only chooses the wording: the outcome comes from [`RetryState`].
+    /// An attempt has sent the request, apart from attempts that were diverted to another
+    /// connection. This only chooses the kind of error. The outcome comes from [`RetryState`].
     was_sent: bool,
     was_unreachable: bool,
     last_refusal: Option<Box<Rejection>>,
@@ -47,6 +58,7 @@ pub(crate) struct Failures {
 }
 
 impl Failures {
+    /// Records an attempt whose result does not go to the client.
     pub(crate) fn record(&mut self, node: &Arc<Node>, result: AttemptResult) {
         self.count += 1;
         match result {
@@ -59,14 +71,17 @@ impl Failures {
         if result.leaves_stalled() {
             self.stalled.insert(node);
         }
+
         let error = match result {
             AttemptResult::Refused(refused) => {
                 self.last_refusal = Some(refused);
                 return;
             }
+            // The write is in doubt, and this answer holds only for the last attempt.
             AttemptResult::Answered(answer) => {
                 format!("one was refused with {}, but an earlier one may count", answer.status())
             }
+            // A node of another cluster does not replace the error of an earlier attempt.
             AttemptResult::Misdirected(_) if self.last_error.is_some() => return,
             AttemptResult::Misdirected(_) => {
                 "the node does not belong to the balancer's cluster".to_owned()
@@ -91,10 +106,12 @@ impl Failures {
         self.last_error = Some(error);
     }
 
+    /// Whether the request was never sent, and found all connections busy at some node.
     pub(crate) const fn lacked_only_a_permit(&self) -> bool {
         self.had_no_permit && !self.was_sent
     }
 
+    /// The error for the client, after `limit` has ended the attempts.
     pub(crate) fn into_response(
         self,
         request: &ClientRequest,
@@ -102,12 +119,14 @@ impl Failures {
         limit: AttemptLimit,
     ) -> Response<ReplyBody> {
         let outcome = if state.is_in_doubt() { Outcome::Unknown } else { Outcome::NotApplied };
-        // A node's own refusal is more precise, unless it claims more than is certain.
+        // A node's own refusal is more precise than the balancer's error. But a refusal that says
+        // `not_applied` must not reach the client if the write is in doubt.
         if let Some(refused) = self.last_refusal
             && (refused.outcome == Outcome::Unknown || outcome == Outcome::NotApplied)
         {
             return refused.response;
         }
+
         let error = if self.is_cluster_replaced {
             REPLACED
         } else if self.is_cluster_confirmed == Some(false) {
@@ -117,6 +136,7 @@ impl Failures {
         };
         let (code, more) = match limit {
             AttemptLimit::Policy => (Code::NoNodeReachable, ""),
+            // The time went by on nodes that could not be reached, which is the real cause.
             AttemptLimit::Deadline if self.was_unreachable && !self.was_sent => {
                 (Code::NoNodeReachable, "")
             }

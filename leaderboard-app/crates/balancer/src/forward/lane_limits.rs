@@ -1,13 +1,19 @@
-//! Admission control: a request is forwarded only while it has a **permit** of its lane.
+//! Admission control. A *lane* is a kind of request with a capacity of its own, such as writes or
+//! stale reads. A request is forwarded only while it has a *permit* of its lane.
 //!
-//! The others wait in a [`Queue`]. A refusal would cost almost as much as a read, and come back as a
-//! retry.
+//! Requests without a permit wait in a [`Queue`]. Refusing them at once would cost almost as much
+//! as a read, and they would come back as retries.
 //!
-//! A heavy request takes as many permits as it weighs. Heavy requests share only a part of the lane,
-//! and wait for that part first, so light ones never queue behind a crowd of them. That part shrinks
-//! while light ones wait too: each heavy request in progress slows down all the others.
+//! A request's *weight* is its estimated cost. A *light* request weighs 1 and takes one permit. A
+//! *heavy* request takes as many permits as it weighs. Heavy requests may fill only a part of the
+//! lane, and wait for room in that part first, so light requests never queue behind a crowd of
+//! them. The heavy part shrinks while light requests wait too, because each heavy request in
+//! progress slows down all other requests.
 //!
-//! The limits are fixed, because an adaptive limit would take slow disks for overload.
+//! A *viewer* is a client that follows an event stream. Viewers and waiting requests both hold
+//! connections of clients, so this module also limits how many of those they may take.
+//!
+//! The limits are fixed, because an adaptive limit would mistake slow disks for overload.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,41 +31,46 @@ use crate::counters::GaugeGuard;
 use crate::lane::Lane;
 use crate::problem::{Code, Problem};
 
-/// Viewers leave a quarter of the connections to other requests, but need not leave more than this.
+/// Viewers leave a quarter of the connections to other requests, but at most this many.
 const VIEWERS_RESERVE_MAX: usize = 2048;
 
-/// Waiting requests leave an eighth of the connections to lanes that are not blocked, or this many.
+/// Waiting requests leave an eighth of the connections to lanes that are not blocked, but at most
+/// this many.
 const QUEUES_RESERVE_MAX: usize = 512;
 
-/// Heavy requests leave this share of a lane to light ones.
+/// Heavy requests leave `1 / LIGHT_SHARE` of a lane to light requests.
 const LIGHT_SHARE: usize = 4;
 
-/// While light requests wait, a heavy one counts so many times in its part, which leaves them three
-/// quarters of the lane.
+/// While light requests wait, a heavy request takes this many times its weight from the heavy part.
+/// That shrinks the heavy part from three quarters of the lane to one quarter.
 const CONTENDED_FACTOR: usize = 3;
 
 /// A lane whose oldest request has waited longer counts as overloaded.
 const OVERLOAD_DELAY: Duration = Duration::from_millis(500);
 
-/// No request takes more than this share of a lane: an import keeps its permits for seconds.
+/// No request takes more than `1 / HEAVIEST_SHARE` of a lane, because an import keeps its permits
+/// for seconds.
 const HEAVIEST_SHARE: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct LaneLimits {
     lanes: [LaneQueues; Lane::ALL.len()],
+    /// The memory for the bodies of requests.
     bodies: Arc<BodyBudget>,
-    /// Requests in all lanes, and reads that wait to share the answer to one of them.
+    /// The number of requests in all lanes, plus the reads that wait to share another's answer.
     requests: AtomicUsize,
     viewers: Arc<Semaphore>,
     pub(crate) viewers_max: usize,
-    /// Beyond so many requests and viewers, no further request waits.
+    /// With more requests and viewers than this, a request can wait only in the place of another.
     pub(crate) requests_max: usize,
 }
 
 #[derive(Debug)]
 struct LaneQueues {
     capacity: usize,
+    /// The permits of the lane. Every request needs them.
     all: Queue,
+    /// The permits of the heavy part. A heavy request needs these first, and then those of `all`.
     heavy: Queue,
     dropped: AtomicU64,
 }
@@ -73,6 +84,7 @@ pub(crate) struct LanePermit {
 /// A lane at one moment.
 #[derive(Debug, Serialize)]
 pub(crate) struct LaneSnapshot {
+    /// The capacity of the lane.
     places: usize,
     connections_per_node: usize,
     pub(crate) in_progress: usize,
@@ -119,6 +131,8 @@ impl LaneLimits {
     ) -> Option<LanePermit> {
         let LaneQueues { capacity, all, heavy, .. } = &self.lanes[lane as usize];
         let count = weight.min(capacity / HEAVIEST_SHARE).max(1);
+
+        // A light request passes one queue. A heavy request passes `heavy` first, and then `all`.
         let is_heavy = weight > 1;
         let first_queue = if is_heavy { heavy } else { all };
         let first_count =
@@ -137,33 +151,41 @@ impl LaneLimits {
         if !is_heavy {
             return Some(LanePermit { _in_lane: permit, _among_heavy: None });
         }
-        // Behind a crowd of light requests, it would keep its permit from all other heavy ones.
+
+        // The heavy request goes before all new requests. Behind a crowd of light requests, it
+        // would wait long, and keep its permits of the heavy part from other heavy requests.
         let in_lane = all.acquire(count, Priority::Begun, until()).await?;
+        // If no light requests wait any more, give back the extra permits of `CONTENDED_FACTOR`.
         if !self.is_contended(lane) {
             permit.shrink_to(count);
         }
         Some(LanePermit { _in_lane: in_lane, _among_heavy: Some(permit) })
     }
 
-    /// Whether scores or ordinary reads have long been waiting for permits.
+    /// Whether writes or ordinary reads have long been waiting for permits.
     pub(crate) fn is_overloaded(&self) -> bool {
         let queues = [Lane::Write, Lane::Read].map(|lane| &self.lanes[lane as usize]);
         queues.iter().any(|it| it.all.delay().max(it.heavy.delay()) > OVERLOAD_DELAY)
     }
 
-    /// Whether light requests wait that the heavy ones of this lane slow down. A linearizable read
-    /// waits until the writes before it are applied.
+    /// Whether light requests are waiting that this lane's heavy requests would slow down. Heavy
+    /// writes also slow down the read lane, because a linearizable read waits until the writes
+    /// before it are applied.
     fn is_contended(&self, lane: Lane) -> bool {
         let has_waiting = |lane| !self.lanes[lane as usize].all.delay().is_zero();
         has_waiting(lane) || (lane == Lane::Write && has_waiting(Lane::Read))
     }
 
-    /// Waiting requests hold connections and bodies, which newer ones need more. Returns whether
-    /// another may wait.
+    /// Returns whether a request for `count` permits may wait in `queue`.
+    ///
+    /// Waiting requests hold connections, and memory for their bodies. If either is scarce, this
+    /// evicts the oldest overdue requests, which are the least likely to be served. If none can be
+    /// evicted, only a lack of connections keeps the new request out.
     fn make_room_to_wait(&self, queue: &Queue, count: usize, has_long_body: bool) -> bool {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;
-        // With the name in the queue, so that the same runs take both branches.
+        // A queue evicts only while it is a standing queue, one that does not drain. A simulation
+        // forces that state under this same name, so the same runs take both rare branches.
         let lacks_memory =
             (has_long_body && self.bodies.is_nearly_full()) || sim::buggify("a queue stands", 1);
         if !lacks_connections && !lacks_memory {
@@ -175,7 +197,7 @@ impl LaneLimits {
 
     fn busy_connections(&self) -> usize {
         let viewers = self.viewers_max - self.viewers.available_permits();
-        // These viewers are among the requests.
+        // A viewer that still waits in the lane for streams is also counted in `requests`.
         let joining = self.lanes[Lane::Stream as usize].waiting();
         self.requests.load(Ordering::Relaxed) + viewers.saturating_sub(joining)
     }

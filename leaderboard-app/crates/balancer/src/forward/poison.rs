@@ -1,11 +1,13 @@
-//! The guard against a poison request: one that stalls each node which gets it.
+//! The guard against a poison request: a request that stalls each node which gets it. Retries would
+//! carry such a request to all nodes, and stop the whole cluster.
 //!
-//! A request that has left as many stalled nodes as the cluster tolerates is **pinned** to the next
-//! node. But nodes also fail together for other reasons, such as a power cut. So the pin ends once
-//! the number of these nodes that fail their probes has been tolerable for a try timeout.
-//! A node counts as stalled if it fell silent while it had the request. A cluster tolerates one such
-//! node of three, or two of five.
-//! The price: for each node that recovers, a poison request can stall another.
+//! A node counts as *stalled* if it fell silent while it had the request. A cluster tolerates the
+//! loss of one node of three, or two of five. Once a request has left that many stalled nodes, it
+//! is **pinned** to the next node: it stays there even if that node stalls too.
+//!
+//! But nodes also fail together for other reasons, such as a power cut, so a pin must be able to
+//! end. It ends when enough of the request's nodes answer the balancer's health probes. The
+//! price is that a poison request can stall another node for each node that recovers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::nodes::Nodes;
 use crate::nodes::node::Node;
 
-/// How often a pinned request looks at its nodes.
+/// How often a pinned request checks which of its nodes are down.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The nodes that have stalled while they had one request.
@@ -33,15 +35,19 @@ impl StalledNodes {
         self.0.iter().any(|it| Arc::ptr_eq(it, node))
     }
 
-    /// Whether the request must stay if this node stalls too. A node that is down already is no
-    /// further loss.
+    /// Whether the request is pinned to `node`. It is never pinned to a node that is down already,
+    /// because that node is no further loss.
     pub(crate) fn pins_to(&self, node: &Arc<Node>, nodes: &Nodes) -> bool {
         let others = self.0.iter().filter(|it| !Arc::ptr_eq(it, node)).count();
         others >= stalls_max(nodes) && !node.is_down()
     }
 
-    /// Waits until the pin to `node` ends. If the request is the cause of the stalls, `node` is the
-    /// last to recover: `try_timeout` gives it the time to do so, and to answer.
+    /// Waits until the pin to `node` ends. Of the nodes that have had the request, no more may be
+    /// down than the cluster tolerates, and that must last for `try_timeout`, the normal time of
+    /// one attempt.
+    ///
+    /// If the request has caused the stalls, `node` is the last to recover. The `try_timeout` gives
+    /// `node` the time to recover too, and to answer.
     pub(crate) async fn wait_unpinned(
         &self,
         node: &Arc<Node>,
@@ -52,7 +58,8 @@ impl StalledNodes {
         let mut tolerable_since = Instant::now();
         while tolerable_since.elapsed() < try_timeout {
             sleep(POLL_PAUSE).await;
-            // Only nodes in use: one that has returned at another address stays down at the old one.
+            // Only the balancer's current nodes count. A node that has returned at another address
+            // would stay down at its old address for ever.
             let down = nodes.all().iter().filter(|it| has_had_request(it) && it.is_down()).count();
             if down > stalls_max(nodes) {
                 tolerable_since = Instant::now();
@@ -61,7 +68,8 @@ impl StalledNodes {
     }
 }
 
-/// At least one, because a single stall casts no suspicion on a request.
+/// The number of stalled nodes after which a request is pinned. It is at least one, because a
+/// single stall casts no suspicion on a request.
 fn stalls_max(nodes: &Nodes) -> usize {
     nodes.tolerated_failures().max(1)
 }

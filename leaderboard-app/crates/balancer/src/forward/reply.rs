@@ -17,20 +17,22 @@ use crate::nodes::pool::RELAYED_BYTES_MAX;
 /// The body of a reply: complete, or streamed from a node.
 pub(crate) struct ReplyBody {
     content: Content,
-    /// Ends a stream that would go on for ever.
+    /// When this resolves, a streamed body ends. An event stream would otherwise go on for ever.
     until: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// Keeps the attempt counted while its answer streams.
+    /// The attempt at a node that has brought this answer. The node counts it as in progress until
+    /// the body is dropped.
     attempt: Option<Attempt>,
 }
 
 impl ReplyBody {
-    /// The same, as the answer to this attempt.
+    /// Makes the body keep the attempt that has brought it.
     pub(crate) fn with_attempt(self, attempt: Attempt) -> Self {
         Self { attempt: Some(attempt), ..self }
     }
 
-    /// The same, which keeps `held` until it is dropped.
+    /// Makes the body keep `held`, such as a permit, until the body is dropped.
     pub(crate) fn holding(self, held: impl Send + 'static) -> Self {
+        // The closure changes no error. It only serves as the owner of `held`.
         let content = self.content.map_err(move |error| {
             let _ = &held;
             error
@@ -38,23 +40,27 @@ impl ReplyBody {
         Self { content: Content::new(content), ..self }
     }
 
-    /// The same, counted against the budget until it is sent, if its length is known.
+    /// Counts the body against the memory budget for answers until it is sent, if its length is
+    /// known.
     pub(crate) fn counted(self, budget: &AnswerBudget, kind: AnswerKind) -> Self {
+        // The most bytes that are in memory at once: all of a complete body, and only a buffer of a
+        // streamed one.
         let buffered_max = match self.content {
             Content::Full(_) => usize::MAX,
             Content::Streamed(_) => RELAYED_BYTES_MAX,
         };
-        // Around the attempt, so that cutting a client off is no error of the node.
+        // The budget may cut off a client with an error. It wraps this whole body, so that
+        // `poll_frame` below does not see that error and record it for the node.
         budget.hold(Content::new(self), buffered_max, kind).into()
     }
 
-    /// 0 if it is not known.
+    /// The length in bytes, or 0 if it is not known.
     pub(crate) fn length(&self) -> usize {
         self.size_hint().exact().map_or(0, |bytes| bytes as usize)
     }
 
-    /// The same, but a streamed body ends when `end` resolves, or its node stops answering or leaves.
-    /// Otherwise the client would not notice for a long time that no more data comes.
+    /// Makes a streamed body end when `end` resolves, or when its node stops answering or goes out
+    /// of use. Otherwise the client would not notice for a long time that no more data comes.
     pub(crate) fn take_until(self, end: impl Future<Output = ()> + Send + 'static) -> Self {
         let silence = self.attempt.as_ref().map(Attempt::wait_node_gone);
         let end = async move {
@@ -98,8 +104,9 @@ impl Body for ReplyBody {
         }
         let polled = Pin::new(&mut body.content).poll_frame(cx);
         if let (Poll::Ready(Some(Err(error))), Some(attempt)) = (&polled, &body.attempt) {
-            // Too late for another node: the client has part of the answer, now cut off. Perhaps the
-            // client has read too slowly, so this alone does not count against the node.
+            // It is too late to try another node, because the client has a part of the answer. The
+            // cause may be a client that reads too slowly. So this is recorded as a server error,
+            // which alone does not eject the node.
             attempt.record_server_error(&error_chain(&**error));
         }
         polled

@@ -1,4 +1,17 @@
-//! The second half of an attempt: sending the request, and waiting for as long as that makes sense.
+//! The second half of an *attempt* at one node: sending the request over the connection that
+//! `connect.rs` has found, and waiting for the answer for as long as that makes sense.
+//!
+//! An attempt normally waits for the *try timeout*. It leaves its node sooner if:
+//!
+//! - the cluster has a new leader,
+//! - the node has *stalled*: it has stopped answering the balancer's health probes, or
+//! - the node is *overtaken*: it answers probes much later than the other nodes.
+//!
+//! A write at the leader waits longer, for as long as that node leads. A *pinned* request stays
+//! even at a stalled node: it has left so many stalled nodes that it may be the cause.
+//!
+//! A *mux* is the multiplexed connection that most requests to a node share. A *stranger* is a
+//! server at a node's address whose answer is not in the format of this service.
 
 use std::fmt::NumBuffer;
 use std::future::pending;
@@ -35,7 +48,8 @@ use crate::request::ClientRequest;
 const LEADER_CHECK_PAUSE: Duration = Duration::from_millis(250);
 
 impl Forwarder {
-    /// Makes one attempt, and reports what it shows about the node.
+    /// Makes one attempt, and records what it shows about the node's health and cluster, and about
+    /// the leader.
     pub(super) async fn send_and_judge_node(
         &self,
         node: &Arc<Node>,
@@ -43,10 +57,13 @@ impl Forwarder {
         lane: Lane,
         failures: &mut Failures,
     ) -> AttemptResult {
-        // It would refuse the request, but should not see the client's API key either.
+        // A node of another cluster would refuse the request, and should not see its API key.
         if self.nodes.is_in_other_cluster(node) {
             return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
+
+        // Both guards count the request at the node: `attempt` until the body of the answer ends,
+        // and `waiting` until the answer begins.
         let attempt = node.start_attempt();
         let waiting = node.track_pending(lane);
         let channel = self.connect(node, request, lane, failures).await;
@@ -60,9 +77,11 @@ impl Forwarder {
             Err(unsent) => unsent,
         };
         drop(waiting);
+
         let blame_node = |error: &str| {
             debug!(node = %node.address(), method = %request.method, error, "a try failed");
             attempt.record_failure(error);
+            // The balancer forgets which cluster a failing node has reported.
             self.nodes.record_reported_cluster(node, ClusterClaim::Nothing);
         };
         match &result {
@@ -86,9 +105,12 @@ impl Forwarder {
             }
             AttemptResult::Answered(_) | AttemptResult::Refused(_) => {
                 match result.node_fault_status() {
+                    // The node had enough time, but the request may be too slow for any node. The
+                    // timeout counts against this node only if another node answers.
                     Some(StatusCode::GATEWAY_TIMEOUT) if time_left >= self.try_timeout => {
                         failures.late.push(attempt.to_timed_out());
                     }
+                    // A timeout within a shorter time limit says nothing against the node.
                     Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
                     Some(status) => {
                         attempt.record_server_error(&format!("answered requests with {status}"));
@@ -96,6 +118,7 @@ impl Forwarder {
                 }
             }
         }
+
         match result {
             AttemptResult::Answered(answer) => {
                 self.nodes.record_node_id_and_leader(node, answer.headers());
@@ -105,9 +128,10 @@ impl Forwarder {
         }
     }
 
-    /// Waits for the answer until the attempt's time is over, until the node stalls or is overtaken
-    /// (if the request is pinned: until that ends), or until the request should go to the successor
-    /// of the leader `led_by`.
+    /// Sends the request, and waits for the answer or for a reason to leave the node.
+    ///
+    /// `led_by` is the id of the leader at the time of sending. `stalled` has the nodes that have
+    /// stalled during earlier attempts of this request.
     async fn send_and_wait(
         &self,
         node: &Arc<Node>,
@@ -117,17 +141,24 @@ impl Forwarder {
         led_by: u64,
         stalled: &StalledNodes,
     ) -> AttemptResult {
-        // One file could stall all nodes.
+        // An upload stays with its node like a pinned request, because one file could otherwise
+        // stall all nodes in turn.
         let must_stay = request.is_upload() || stalled.pins_to(node, &self.nodes);
+        // A request that is safe to repeat may go to a new leader. That holds even for a pinned
+        // request, if its node shows that it has not stalled.
         let may_resend = request.is_idempotent() && !request.is_upload();
+        // Only a request that is not pinned may also leave a node for being slow.
         let may_leave = may_resend && !must_stay;
-        // Any other node would only put a second copy at the end of the same log.
+        // A write at the leader gets all its time, unless the operator has set the try timeout. Any
+        // other node would only put a second copy at the end of the same log.
         let awaits_leader =
             !self.is_try_timeout_exact && request.is_write() && self.acts_as_leader(node, request);
         let limit =
             if may_leave && !awaits_leader { time_left.min(self.try_timeout) } else { time_left };
-        // A process that hangs still accepts connections. Only its silence reveals it, and a
-        // probe notices that sooner than this request would.
+
+        // A process that hangs still accepts connections. Only its silence reveals it, and a probe
+        // notices that sooner than this request would. These two futures see only what happens
+        // after their creation, so they are created before the request is sent.
         let stall = node.wait_unresponsive();
         let overtaken = node.wait_overtaken();
         let mux = match &channel {
@@ -138,10 +169,13 @@ impl Forwarder {
         if let Ok(result) = timeout(limit.min(SLOW), &mut sending).await {
             return result;
         }
+
+        // The attempt is slow. Have the nodes compared soon, which may show this one as overtaken.
         self.outliers.hurry();
         let slow = async {
             let successor = self.failover.wait_for_new_leader(node, led_by, !must_stay);
-            // A late answer is better than none.
+            // Without room in the retry budget, no retry would follow. The request then stays,
+            // because a late answer is better than none.
             let overtaken_with_budget = async {
                 overtaken.await;
                 self.budgets.for_request(request.is_write()).has_room(Instant::now())
@@ -162,7 +196,8 @@ impl Forwarder {
         Box::pin(slow).await
     }
 
-    /// Resolves at the end of a slow attempt that has begun with this `limit` and `time_left`.
+    /// Resolves when the attempt has used up its `limit`, plus the time for the network. The caller
+    /// has already waited for `SLOW`. `time_left` is what the request had when it was sent.
     async fn wait_timed_out(
         &self,
         node: &Node,
@@ -174,7 +209,7 @@ impl Forwarder {
         let transit = self.transit_time(node);
         sleep(transit.min(request.time_left())).await;
         let error = format!("no answer within {limit:?}");
-        // If the client has set a shorter time limit, a timeout says nothing about the node.
+        // If the request had less time than a full attempt, a timeout says nothing about the node.
         if time_left >= self.try_timeout + transit {
             AttemptResult::Broken(error)
         } else {
@@ -182,8 +217,9 @@ impl Forwarder {
         }
     }
 
-    /// The time that the default try timeout leaves for the way. TCP's slow start needs several round
-    /// trips for the requests that have waited for a new multiplexed connection.
+    /// The extra time that an attempt gets for the network, unless the operator has set the try
+    /// timeout. On a new mux, TCP's slow start needs several round trips for all the requests that
+    /// have waited for it.
     fn transit_time(&self, node: &Node) -> Duration {
         if self.is_try_timeout_exact {
             Duration::ZERO
@@ -192,12 +228,16 @@ impl Forwarder {
         }
     }
 
+    /// Whether a write should wait at this node as it would at the leader. A request `has_relief`
+    /// if it was sent to another node because its first choice was crowded. That node stands in
+    /// for the leader, as long as it knows one.
     fn acts_as_leader(&self, node: &Node, request: &ClientRequest) -> bool {
         self.nodes.is_leader(node) || (request.has_relief && !node.has_no_leader())
     }
 
-    /// Resolves, after a try timeout at the earliest, when the node is down or no longer leads, or
-    /// the multiplexed connection with the write answers no ping.
+    /// Resolves when a write should stop waiting at the leader: the node is down or does not lead
+    /// any more, or the mux that carries the write answers no ping. That takes at least a try
+    /// timeout.
     async fn wait_leader_lost(
         &self,
         node: &Node,
@@ -212,12 +252,15 @@ impl Forwarder {
             }
         };
         let pings_lost = async {
+            // A separate connection has no pings.
             let Some(mux) = mux else { return pending().await };
             loop {
-                // No sooner, because a write may be slow for a link that has no room for pings.
+                // The ping does not go at once: the write may be slow because the link is full, and
+                // then the link has no room for a ping either.
                 sleep(self.try_timeout / 2).await;
                 let overdue = async {
-                    // Longer than the two seconds for which a node may stall and keep its writes.
+                    // With the default try timeout, this is more than two seconds. A node that
+                    // stalls for two seconds is meant to keep its writes.
                     sleep(self.try_timeout / 4 * 3).await;
                     sleep(self.transit_time(node)).await;
                 };
@@ -236,6 +279,7 @@ impl Forwarder {
     }
 }
 
+/// Sends the request and classifies the answer. The node is told to answer within `limit`.
 async fn send(
     node: &Node,
     channel: Channel,
@@ -252,6 +296,7 @@ async fn send(
     if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
         return AttemptResult::Broken("the connection has closed".to_owned());
     }
+    // The address leads to another balancer, which could pass the request to no node.
     if matches!(&result, AttemptResult::Refused(refusal) if refusal.is_dead_end()) {
         node.set_balancer(true);
         return AttemptResult::Unreachable("it is a balancer that reaches no node".to_owned());
@@ -275,7 +320,8 @@ async fn send_multiplexed(
     };
     match node_answer::check(&mut answer, method).await {
         Ok(()) => classify_response(answer, request).await,
-        // The multiplexed connection's own 421 names no node, unlike the one for a wrong cluster.
+        // A node answers with a bare 421 if the mux cannot carry its answer. That 421 has no
+        // headers, so it looks like a stranger's. The 421 for a wrong cluster names its node.
         Err(Stranger { status: StatusCode::MISDIRECTED_REQUEST }) => {
             AttemptResult::Diverted { was_sent: true }
         }
@@ -300,11 +346,13 @@ async fn send_separately(
     }
 }
 
+/// The result for a stranger's answer. The stranger may be a proxy in front of the node, so the
+/// request may have reached the node.
 fn on_foreign_answer(node: &Node, stranger: Stranger) -> AttemptResult {
     if !stranger.status.is_client_error() {
         return AttemptResult::Broken(stranger.to_string());
     }
-    // A proxy before a healthy node may dislike this one request.
+    // A proxy in front of a healthy node may refuse just this request. Let a probe judge the node.
     node.hurry_probe();
     AttemptResult::Abandoned(stranger.to_string())
 }
@@ -321,7 +369,8 @@ fn upstream_request(request: &ClientRequest, limit: Duration) -> Request<Full<By
     message
 }
 
-/// The time limit that is sent to the node.
+/// The `Request-Timeout` for the node. It is `None` if the client's own header is malformed: that
+/// header then goes to the node, which refuses it.
 fn timeout_header(request: &ClientRequest, limit: Duration) -> Option<HeaderValue> {
     if !request.announces_timeout {
         return None;
