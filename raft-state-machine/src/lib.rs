@@ -83,7 +83,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// lets `raft_grpc::typed` decode a command once. `None` for an unknown command.
     #[doc(hidden)]
     fn apply_if_known(&mut self, entry: &AppliedEntry) -> io::Result<Option<Bytes>> {
-        Self::knows(&entry.command).then(|| self.try_apply(entry)).transpose()
+        if Self::knows(&entry.command) { self.try_apply(entry).map(Some) } else { Ok(None) }
     }
 
     /// Validation and version check: whether this release reads all of the command. Decode it as

@@ -110,10 +110,12 @@ pub(crate) fn take_superseded_segments(
         let header = read.as_ref().ok().and_then(|(bytes, _)| SegmentHeader::decode(bytes).ok());
         let header = header.map(|(header, _)| header);
         let header = header.filter(|h| (h.id, h.directory) == (file.id, directory));
-        if let Some(newer) = newer.as_ref().filter(|newer| file.id >= newer.first_id) {
-            let before = header.map(|header| header.repairs.disk_epoch);
-            let is_given_up = newer.repairs.lost == LogPosition::ZERO
-                && before.is_none_or(|before| before < newer.repairs.disk_epoch);
+        if let Some(newer) = &newer
+            && file.id >= newer.first_id
+        {
+            let old_epoch = header.map(|header| header.repairs.disk_epoch);
+            let may_have_lost_entries = old_epoch.is_none_or(|old| old < newer.repairs.disk_epoch);
+            let is_given_up = may_have_lost_entries && newer.repairs.lost == LogPosition::ZERO;
             let list = if is_given_up { &mut replaced.given_up } else { &mut replaced.copied };
             list.push(file.name);
             continue;
@@ -224,14 +226,14 @@ impl Scan {
         let mut walker = Walker::new(bytes, header.salt, header.id, end as usize, chain);
         self.untouched = walker.is_rest_unwritten();
         loop {
-            let fault = match walker.next_batch() {
+            let (offset, what) = match walker.next_batch() {
                 WalkStep::Batch(batch) => match self.add_batch(batch) {
-                    Ok(true) => {
+                    Ok(()) if self.sealed_for.is_some() => continue,
+                    Ok(()) => {
                         let (end, chain) = (walker.offset(), walker.chain_checksum());
                         self.link = SegmentLink { end, chain, ..self.link };
                         continue;
                     }
-                    Ok(false) => continue,
                     Err((offset, what)) => (offset, what.to_owned()),
                 },
                 WalkStep::End(WalkEnd::Clean) => return,
@@ -247,23 +249,20 @@ impl Scan {
             self.surviving = walker.salvage_vote_and_last_entry();
             self.surviving_members = walker.salvage_membership();
             self.sealed_for = self.sealed_for.or_else(|| walker.salvage_next_segment_id());
-            self.mark_corrupt_at(fault.0, fault.1);
+            self.mark_corrupt_at(offset, what);
             return;
         }
     }
 
     /// Takes a batch; returns whether it counts as data, which a seal does not.
-    fn add_batch(&mut self, batch: WrittenBatch) -> Result<bool, (u64, &'static str)> {
+    fn add_batch(&mut self, batch: WrittenBatch) -> Result<(), (u64, &'static str)> {
         let offset = batch.header.frame.offset;
         if self.sealed_for.is_some() {
             return Err((offset, "a batch stands behind the seal"));
         }
         match batch.records.as_slice() {
             [] => {}
-            [(_, Record::Seal(next))] => {
-                self.sealed_for = Some(*next);
-                return Ok(false);
-            }
+            [(_, Record::Seal(next))] => self.sealed_for = Some(*next),
             records if records.iter().any(|(_, record)| record.is_seal()) => {
                 return Err((offset, "a seal stands among other records"));
             }
@@ -272,18 +271,18 @@ impl Scan {
                 self.batches.push(ScannedBatch { offset, outcome, records });
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// The outcome of the last batch, or of the header.
     pub(crate) fn last_vote_and_entry(&self) -> EndState {
-        let at_start = || {
-            self.header
-                .as_ref()
-                .map(|it| EndState { hard_state: it.hard_state, last: it.base.position })
-        };
-        let last = self.batches.last().map(|batch| batch.outcome);
-        last.or_else(at_start).unwrap_or_default()
+        match (self.batches.last(), &self.header) {
+            (Some(batch), _) => batch.outcome,
+            (None, Some(header)) => {
+                EndState { hard_state: header.hard_state, last: header.base.position }
+            }
+            (None, None) => EndState::default(),
+        }
     }
 
     pub(crate) fn mark_corrupt_at(&mut self, offset: u64, what: String) {
@@ -302,27 +301,30 @@ impl Scan {
             return previous.fault.clone();
         }
         let Some(header) = &self.header else { return self.fault.clone() };
-        let here = |what: String| Some(Damage { file: self.file.name.clone(), offset: 0, what });
-        let behind = |what: String| {
+        let at_own_start =
+            |what: String| Some(Damage { file: self.file.name.clone(), offset: 0, what });
+        let at_previous_end = |what: String| {
             let (file, offset) = (previous.file.name.clone(), previous.link.end);
             Some(Damage { file, offset, what })
         };
         match header.previous {
             Some(link) if link == previous.link => {}
             Some(link) if link.id == previous.link.id => {
-                return behind(format!(
+                return at_previous_end(format!(
                     "its data do not end as the next segment, number {}, says: at offset {}",
                     header.id, link.end
                 ));
             }
-            _ => return here("the segment before it is missing".to_owned()),
+            _ => return at_own_start("the segment before it is missing".to_owned()),
         }
         // A seal requires its successor, and a successor with data requires a seal.
         match previous.sealed_for {
             Some(next) if (header.first_id..=header.id).contains(&next) => None,
-            Some(next) => here(format!("segment {next} should stand before it, and is missing")),
+            Some(next) => {
+                at_own_start(format!("segment {next} should stand before it, and is missing"))
+            }
             None if is_last && self.untouched => None,
-            None => behind("its seal is gone, and a later segment holds data".to_owned()),
+            None => at_previous_end("its seal is gone, and a later segment holds data".to_owned()),
         }
     }
 }

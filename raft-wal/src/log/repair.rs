@@ -29,8 +29,11 @@ impl Log {
 
     fn next_scrub_target(&mut self) -> Option<ScrubTarget> {
         let held = self.snapshots.held();
-        let places = self.sealed.len() + held.len();
-        let cursor = self.scrub_cursor.checked_rem(places)?;
+        let files = self.sealed.len() + held.len();
+        if files == 0 {
+            return None;
+        }
+        let cursor = self.scrub_cursor % files;
         self.scrub_cursor = cursor + 1;
         Some(match self.sealed.get(cursor) {
             Some(SealedSegment { name, header, .. }) => {
@@ -63,9 +66,10 @@ impl Log {
         let base = self.state.base().position.index;
         if place < self.count_obsolete_segments(base) {
             return match self.with_poison_guard(|log| log.remove_snapshotted_segments(base)) {
+                Ok(true) => Ok(Repair::None),
                 Ok(false) => Ok(Repair::Snapshot),
-                Err(error) if !error.is_no_space() => Err(error),
-                _ => Ok(Repair::None),
+                Err(error) if error.is_no_space() => Ok(Repair::None),
+                Err(error) => Err(error),
             };
         }
         let beginning = self.sealed.iter().take(place + 1).rev().find(|it| it.is_beginning);
@@ -83,17 +87,20 @@ impl Log {
     pub fn rewrite(&mut self, entries: &[Entry]) -> Result<(), WalError> {
         let refused = |reason: &str| Err(WalError::Refused { reason: reason.to_owned() });
         self.with_poison_guard(Self::sync_segment)?;
-        let (place, tail) = match self.plan_rewrite(entries) {
+        let (kept, tail) = match self.plan_rewrite(entries) {
             Ok(plan) => plan,
             Err(reason) => return refused(reason),
         };
         let index = tail.header.base.position.index;
-        if tail.header.previous.is_none()
-            && !self.with_poison_guard(|log| log.snapshots.ensure_snapshot_durable(index))?
-        {
-            return refused("entries behind a snapshot that is not there");
+        let replaces_all_segments = tail.header.previous.is_none();
+        if replaces_all_segments {
+            let has_snapshot =
+                self.with_poison_guard(|log| log.snapshots.ensure_snapshot_durable(index))?;
+            if !has_snapshot {
+                return refused("entries behind a snapshot that is not there");
+            }
         }
-        self.with_poison_guard(|log| log.try_rewrite_segments(place, tail))
+        self.with_poison_guard(|log| log.try_rewrite_segments(kept, tail))
     }
 
     /// Plans the rewriting of these entries: returns how many sealed segments stay, and what
@@ -103,19 +110,19 @@ impl Log {
     /// The reason why these entries cannot be rewritten: they are not those of this log, the state
     /// before them is not certain, or they do not fit into a segment.
     fn plan_rewrite(&self, entries: &[Entry]) -> Result<(usize, RecoveredTail), &'static str> {
-        const OTHERS: &str = "entries that are not those of this log";
+        const FOREIGN_ENTRIES: &str = "entries that are not those of this log";
         let first =
             entries.first().map_or(self.state.last_position().index.next(), |entry| entry.index);
         let after = first.prev();
         let begins_there =
             |it: &SealedSegment| it.is_beginning && it.header.base.position.index == after;
-        let (place, header) = if self.state.base().position.index == after {
+        let (kept, header) = if self.state.base().position.index == after {
             let first_id = self.sealed.front().map_or(&self.header, |it| &it.header).first_id;
             let (base, hard_state) = (self.state.base().clone(), self.state.hard_state());
             let header = self.header.clone();
             (0, SegmentHeader { first_id, previous: None, base, hard_state, ..header })
         } else {
-            let place = self.sealed.iter().position(begins_there).ok_or(OTHERS)?;
+            let place = self.sealed.iter().position(begins_there).ok_or(FOREIGN_ENTRIES)?;
             (place, self.sealed[place].header.clone())
         };
         // The new segment keeps the record of losses, even if the old one was written before them.
@@ -123,15 +130,19 @@ impl Log {
         let header = SegmentHeader { id, repairs, ..header };
         let mut state = LogState::at_start_of(&header);
         let batches = self.split_into_batches(entries, &mut state, self.state.group());
-        let batches = batches.map_err(|_| OTHERS)?;
-        let fits = total_batch_bytes(&batches) <= SEGMENT_BYTES_MAX;
-        fits.ok_or("more than a segment can be made to hold")?;
-        let is_this = state.next_segment_base() == self.state.next_segment_base()
+        let batches = batches.map_err(|_| FOREIGN_ENTRIES)?;
+        if total_batch_bytes(&batches) > SEGMENT_BYTES_MAX {
+            return Err("more than a segment can be made to hold");
+        }
+        let ends_like_log = state.next_segment_base() == self.state.next_segment_base()
             && state.last_vote_and_entry() == self.state.last_vote_and_entry();
-        is_this.then_some((place, RecoveredTail { header, batches })).ok_or(OTHERS)
+        if !ends_like_log {
+            return Err(FOREIGN_ENTRIES);
+        }
+        Ok((kept, RecoveredTail { header, batches }))
     }
 
-    fn try_rewrite_segments(&mut self, place: usize, tail: RecoveredTail) -> Result<(), WalError> {
+    fn try_rewrite_segments(&mut self, kept: usize, tail: RecoveredTail) -> Result<(), WalError> {
         let number = self.next_temp_file_number();
         let (segment, header) =
             rewrite_tail(&self.disk, self.current_segment_bytes(), tail, number, &mut self.buffer)
@@ -139,7 +150,7 @@ impl Log {
         let before = std::mem::replace(&mut self.segment, segment);
         self.header = header;
         self.is_beginning = true;
-        for SealedSegment { name, .. } in self.sealed.drain(place..) {
+        for SealedSegment { name, .. } in self.sealed.drain(kept..) {
             remove(self.disk.as_ref(), &name)?;
         }
         remove(self.disk.as_ref(), &before.file.name)?;

@@ -12,7 +12,7 @@ use crate::identity::StoredIdentity;
 use crate::recovery::replay::{Contradiction, InvalidLog, Replay};
 use crate::report::{Damage, RecoveryReport};
 use crate::scan::{Scan, segment_files, take_superseded_segments};
-use crate::snapshots::{CheckedSnapshot, SnapshotFiles};
+use crate::snapshots::{CheckedSnapshot, SNAPSHOTS_KEPT, SnapshotFiles};
 
 /// Everything that recovery read.
 pub(crate) struct DirectoryScan<'a> {
@@ -26,11 +26,11 @@ pub(crate) struct DirectoryScan<'a> {
     /// The replay of each run, if it has a header.
     pub(super) replays: Vec<Option<Replay>>,
     /// All snapshot files, the newest first.
-    pub(super) judged: Vec<CheckedSnapshot>,
+    pub(super) checked_snapshots: Vec<CheckedSnapshot>,
     /// Intact snapshots, the newest first.
     pub(super) snapshots: Vec<Snapshot>,
     /// Whether the newest snapshot file is intact.
-    pub(super) newest_whole: bool,
+    pub(super) is_newest_snapshot_intact: bool,
     pub(super) obsolete: Vec<String>,
     pub(super) broken: Vec<String>,
     /// Whether an earlier start was interrupted while it quarantined files.
@@ -68,9 +68,9 @@ impl<'a> DirectoryScan<'a> {
             runs: Vec::new(),
             breaks: Vec::new(),
             replays: Vec::new(),
-            judged: Vec::new(),
+            checked_snapshots: Vec::new(),
             snapshots: Vec::new(),
-            newest_whole: true,
+            is_newest_snapshot_intact: true,
             obsolete: replaced.copied,
             quarantines_again: !replaced.given_up.is_empty(),
             broken: replaced.given_up,
@@ -94,7 +94,7 @@ impl<'a> DirectoryScan<'a> {
 
     /// The snapshot files, the newest first.
     pub(crate) fn checked_snapshots(&self) -> &[CheckedSnapshot] {
-        &self.judged
+        &self.checked_snapshots
     }
 
     /// Every damaged place in the segments, whether needed or not.
@@ -117,21 +117,22 @@ impl<'a> DirectoryScan<'a> {
         names: &[String],
     ) -> Result<(), OpenError> {
         let mut files = SnapshotFiles::from_names(names);
-        let mut first = true;
-        while let Some(judged) = files.verify_next(disk, directory)? {
-            let CheckedSnapshot { name, content } = judged.clone();
+        while let Some(checked) = files.verify_next(disk, directory)? {
+            let is_newest = self.checked_snapshots.is_empty();
+            let CheckedSnapshot { name, content } = checked.clone();
             match content {
-                Ok(_) if self.snapshots.len() == 2 => self.obsolete.push(name),
+                Ok(_) if self.snapshots.len() == SNAPSHOTS_KEPT => self.obsolete.push(name),
                 Ok(snapshot) => self.snapshots.push(snapshot),
                 Err(what) => {
                     tracing::error!(file = name, what, "a snapshot is damaged");
-                    self.newest_whole &= !first;
+                    if is_newest {
+                        self.is_newest_snapshot_intact = false;
+                    }
                     self.report.snapshots_damaged += 1;
                     self.broken.push(name);
                 }
             }
-            self.judged.push(judged);
-            first = false;
+            self.checked_snapshots.push(checked);
         }
         Ok(())
     }
@@ -141,11 +142,12 @@ impl<'a> DirectoryScan<'a> {
     fn find_consistent_segment_runs(&mut self) {
         loop {
             self.split_at_segment_gaps();
-            let Err((start, Contradiction { segment, batch, what })) = self.replay_segment_runs()
+            let Err((run_start, Contradiction { segment, batch, what })) =
+                self.replay_segment_runs()
             else {
                 return;
             };
-            let scan = &mut self.scans[start + segment];
+            let scan = &mut self.scans[run_start + segment];
             match batch {
                 None => {
                     scan.mark_corrupt_at(0, what);

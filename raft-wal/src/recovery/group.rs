@@ -51,14 +51,17 @@ pub(crate) struct CheckedSnapshots {
 
 impl CheckedSnapshots {
     fn read(disk: &dyn Disk, names: &[String], id: u128) -> Result<Self, OpenError> {
-        let (mut files, mut this) = (SnapshotFiles::from_names(names), Self::default());
+        let mut files = SnapshotFiles::from_names(names);
+        let mut this = Self::default();
         while let Some(CheckedSnapshot { name, content }) = files.verify_next(disk, id)? {
             match content {
                 Ok(_) if this.held.len() == SNAPSHOTS_KEPT => this.obsolete.push(name),
                 Ok(snapshot) => this.held.insert(0, snapshot),
                 Err(what) => {
                     tracing::error!(file = name, what, "a snapshot is damaged");
-                    this.is_newest_damaged |= this.held.is_empty();
+                    if this.held.is_empty() {
+                        this.is_newest_damaged = true;
+                    }
                     this.broken.push(name);
                 }
             }
@@ -90,7 +93,7 @@ impl StoredLog {
         let snapshot = snapshots.held.last().cloned();
         let (base, kept) = self.entries_for(snapshot.as_ref(), config);
         let damage = (!is_whole || self.has_gap()).then(|| self.describe_damage(config));
-        if let Some(Damage { file, offset, what }) = damage.as_ref().filter(|_| !is_whole) {
+        if !is_whole && let Some(Damage { file, offset, what }) = &damage {
             if is_sole_voter && !config.accept_data_loss {
                 return Err(OpenError::sole_voter_data_loss(file, *offset, what));
             }
@@ -120,24 +123,26 @@ impl StoredLog {
     fn choose_snapshot(&self, snapshots: &mut CheckedSnapshots) -> bool {
         let LogHead { base, last, .. } = &self.head;
         // It was installed to replace the log, whose other entries were never committed.
-        let replaces_log = |it: LogPosition| {
-            it.index > base.position.index
-                && (it.index > last.index
-                    || self.term_at(it.index).is_some_and(|term| term != it.term))
+        let replaces_log = |snapshot: LogPosition| {
+            let is_beyond_end = snapshot.index > last.index;
+            let conflicts = self.term_at(snapshot.index).is_some_and(|term| term != snapshot.term);
+            snapshot.index > base.position.index && (is_beyond_end || conflicts)
         };
-        let newest = snapshots.held.last().filter(|_| !snapshots.is_newest_damaged);
-        if newest.is_some_and(|it| replaces_log(it.base.position)) {
+        if !snapshots.is_newest_damaged
+            && let Some(newest) = snapshots.held.last()
+            && replaces_log(newest.base.position)
+        {
             return true;
         }
-        let count = match snapshots.held.iter().rposition(|it| self.reaches_end(it.base.position)) {
+        let chosen = snapshots.held.iter().rposition(|it| self.reaches_end(it.base.position));
+        let first_rejected = match chosen {
             Some(place) => place + 1,
             None if base.position.index == LogIndex(0) && self.reaches_end(base.position) => 0,
             None => return false,
         };
         // They are of another log. The next start might use them, when the evidence is gone.
-        snapshots
-            .broken
-            .extend(snapshots.held.drain(count..).map(|it| snapshot_name(it.base.position)));
+        let rejected = snapshots.held.drain(first_rejected..);
+        snapshots.broken.extend(rejected.map(|it| snapshot_name(it.base.position)));
         true
     }
 
@@ -148,7 +153,7 @@ impl StoredLog {
         config: &WalConfig,
     ) -> (LogBase, Range<usize>) {
         let base = &self.head.base;
-        let from_base = self.run_after(base.position).unwrap_or_default();
+        let from_base = self.consecutive_after(base.position).unwrap_or_default();
         let Some(snapshot) = snapshot else {
             return match base.position.index {
                 LogIndex(0) => (base.clone(), from_base),
@@ -161,32 +166,36 @@ impl StoredLog {
         {
             return (base.clone(), from_base);
         }
-        (snapshot.base.clone(), self.run_after(start).unwrap_or_default())
+        (snapshot.base.clone(), self.consecutive_after(start).unwrap_or_default())
     }
 
     fn term_at(&self, index: LogIndex) -> Option<raft_core::Term> {
-        let place = self.entries.binary_search_by_key(&index, |it| it.index).ok();
-        let ends =
-            [self.head.base.position, self.head.last].into_iter().find(|it| it.index == index);
-        place.map(|place| self.entries[place].term).or(ends.map(|it| it.term))
+        if let Ok(place) = self.entries.binary_search_by_key(&index, |entry| entry.index) {
+            return Some(self.entries[place].term);
+        }
+        let ends = [self.head.base.position, self.head.last];
+        ends.into_iter().find(|end| end.index == index).map(|end| end.term)
     }
 
     /// The entries that follow this position without a gap, if it is certainly in the log.
-    fn run_after(&self, start: LogPosition) -> Option<Range<usize>> {
+    fn consecutive_after(&self, start: LogPosition) -> Option<Range<usize>> {
         // If the entry itself is lost: whoever made the next one in its term has made it too.
         let term = self.term_at(start.index).or_else(|| self.term_at(start.index.next()));
         if term != Some(start.term) || start.index < self.head.base.position.index {
             return None;
         }
         let first = self.entries.partition_point(|it| it.index <= start.index);
-        let follows =
-            |(place, entry): &(usize, &Entry)| entry.index.0 - start.index.0 == *place as u64 + 1;
-        Some(first..first + self.entries[first..].iter().enumerate().take_while(follows).count())
+        let consecutive = self.entries[first..]
+            .iter()
+            .zip(1_u64..)
+            .take_while(|(entry, distance)| entry.index.0 - start.index.0 == *distance);
+        Some(first..first + consecutive.count())
     }
 
     fn reaches_end(&self, start: LogPosition) -> bool {
-        let end = |run: Range<usize>| self.entries[run].last().map_or(start, Entry::position);
-        self.run_after(start).map(end) == Some(self.head.last)
+        let Some(following) = self.consecutive_after(start) else { return false };
+        let end = self.entries[following].last().map_or(start, Entry::position);
+        end == self.head.last
     }
 
     pub(crate) fn has_gap(&self) -> bool {
@@ -197,7 +206,8 @@ impl StoredLog {
     pub(crate) fn into_promises(mut self) -> Restored {
         let LogHead { hard_state, repairs, last, .. } = self.head;
         let lost = if self.has_gap() { repairs.lost.max(last) } else { repairs.lost };
-        self.entries.truncate(self.run_after(self.head.base.position).unwrap_or_default().end);
+        self.entries
+            .truncate(self.consecutive_after(self.head.base.position).unwrap_or_default().end);
         let (disk_epoch, base, entries) = (repairs.disk_epoch, self.head.base, self.entries);
         Restored { hard_state, disk_epoch, base, entries, snapshot: None, lost }
     }
@@ -205,7 +215,7 @@ impl StoredLog {
     fn describe_damage(&self, config: &WalConfig) -> Damage {
         let base = self.head.base.position;
         let what = if self.has_gap() {
-            let intact = self.run_after(base).unwrap_or_default().len() as u64;
+            let intact = self.consecutive_after(base).unwrap_or_default().len() as u64;
             format!("its entry {} is in a damaged or missing segment", base.index.0 + intact + 1)
         } else {
             format!("it begins after {base}, and no whole snapshot stands for the entries before")

@@ -32,14 +32,15 @@ pub(crate) fn scan_all(
     let mut buffer = Vec::new();
     let mut scans = Vec::from_iter(unread.scan_next(&mut buffer));
     let is_long = |(_, scan): &(usize, Scan)| scan.bytes >= SECOND_THREAD_FROM;
-    let second = scans.first().is_some_and(is_long) && !raft_env::is_simulated();
+    let wants_second_thread = scans.first().is_some_and(is_long) && !raft_env::is_simulated();
     thread::scope(|scope| {
-        let all = || unread.scan_remaining(Vec::new());
-        let second = second.then(|| thread::Builder::new().spawn_scoped(scope, all));
+        let scan_rest = || unread.scan_remaining(Vec::new());
+        let spawned =
+            wants_second_thread.then(|| thread::Builder::new().spawn_scoped(scope, scan_rest));
         scans.append(&mut unread.scan_remaining(buffer));
         // If the system starts no thread, this one has read everything.
-        if let Some(Ok(second)) = second {
-            scans.append(&mut second.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        if let Some(Ok(second_thread)) = spawned {
+            scans.append(&mut second_thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
         }
     });
     let left = unread.files.into_inner().unwrap_or_else(PoisonError::into_inner)?;
@@ -61,7 +62,8 @@ impl ScanQueue<'_> {
     fn scan_next(&self, buffer: &mut Vec<u8>) -> Option<(usize, Scan)> {
         let (number, scan) = {
             let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
-            let (number, file) = files.as_mut().ok()?.next()?;
+            let Ok(remaining) = &mut *files else { return None };
+            let (number, file) = remaining.next()?;
             match Scan::read_header(buffer, self.disk, file, self.directory) {
                 Ok(scan) => (number, scan),
                 Err(error) => {

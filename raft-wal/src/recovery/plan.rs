@@ -35,7 +35,7 @@ pub(crate) struct RecoveryPlan {
     pub(crate) held: Vec<Snapshot>,
     /// A snapshot that replaces files that are about to be renamed or removed. Its name may not be
     /// durable, after a failed sync of the directory.
-    pub(crate) unsure: Option<Snapshot>,
+    pub(crate) snapshot_to_rewrite: Option<Snapshot>,
     /// Files that may stay if the disk has no room to write that snapshot again; the next start
     /// then decides the same. `None` if the log cannot be opened without it.
     pub(crate) may_stay: Option<Vec<String>>,
@@ -97,7 +97,7 @@ pub(crate) fn plan_new_log(
         },
         log: RecoveredLog::from_header(header),
         held: Vec::new(),
-        unsure: None,
+        snapshot_to_rewrite: None,
         may_stay: None,
         obsolete: Vec::new(),
         broken: Vec::new(),
@@ -131,8 +131,8 @@ impl DirectoryScan<'_> {
         let run = self.runs.last().cloned().unwrap_or_default();
         let end = self.last_vote_and_entry()?;
         self.check_snapshot_terms(end.hard_state)?;
-        let whole = self.scans.last().is_some_and(|scan| scan.fault.is_none());
-        if let Some(Some(replay)) = self.replays.last().filter(|_| whole) {
+        let is_end_intact = self.scans.last().is_some_and(|scan| scan.fault.is_none());
+        if is_end_intact && let Some(Some(replay)) = self.replays.last() {
             match self.snapshot_coverage(replay) {
                 Coverage::Complete => {
                     self.quarantine_snapshots(self.snapshots.len());
@@ -158,7 +158,7 @@ impl DirectoryScan<'_> {
     /// The vote and the last entry of the log: the least that a node must know to start again.
     fn last_vote_and_entry(&self) -> Result<EndState, OpenError> {
         let last = self.scans.last().unwrap_or_else(|| unreachable!("there are segments"));
-        let lost = |damage: &Damage| {
+        let refusal = |damage: &Damage| {
             let Damage { file, offset, what } = damage;
             let what = format!("{what}; with it this node's last vote may be lost");
             OpenError::corrupt(file, *offset, what)
@@ -166,10 +166,10 @@ impl DirectoryScan<'_> {
         if let Some(next) = last.sealed_for {
             let what = format!("segment {next}, which follows it, is missing");
             let (file, offset) = (last.file.name.clone(), last.link.end);
-            return Err(lost(&Damage { file, offset, what }));
+            return Err(refusal(&Damage { file, offset, what }));
         }
         match &last.fault {
-            Some(damage) => last.surviving.ok_or_else(|| lost(damage)),
+            Some(damage) => last.surviving.ok_or_else(|| refusal(damage)),
             None => Ok(last.last_vote_and_entry()),
         }
     }
@@ -199,7 +199,7 @@ impl DirectoryScan<'_> {
             }
             // The snapshot was installed to replace the log, or taken before the log was durable.
             // The other entries of the log were never committed.
-            if n == 0 && self.newest_whole && snapshot.index() > base {
+            if n == 0 && self.is_newest_snapshot_intact && snapshot.index() > base {
                 return Coverage::SnapshotOnly;
             }
         }
@@ -249,7 +249,7 @@ impl DirectoryScan<'_> {
         RecoveryPlan {
             restored,
             log,
-            unsure: self.snapshots.first().cloned(),
+            snapshot_to_rewrite: self.snapshots.first().cloned(),
             may_stay: None,
             held: self.snapshots.into_iter().rev().collect(),
             obsolete: self.obsolete,
@@ -267,11 +267,11 @@ impl DirectoryScan<'_> {
         hard_state: HardState,
         repairs: LossRecord,
     ) -> SegmentHeader {
-        let directory = self.scans.iter().find_map(|scan| scan.header.as_ref());
+        let any_header = self.scans.iter().find_map(|scan| scan.header.as_ref());
         SegmentHeader {
             version: FORMAT_VERSION,
             salt: 0,
-            directory: directory.map_or(0, |header| header.directory),
+            directory: any_header.map_or(0, |header| header.directory),
             id: self.next_segment_id(),
             file_bytes: 0,
             first_id: self.scans.iter().map(Scan::lowest_superseded_id).min().unwrap_or(1),
@@ -291,14 +291,14 @@ impl DirectoryScan<'_> {
     /// are intact ones with lost entries that no other node has. The `rewritten` segment loses
     /// nothing.
     fn mark_for_removal(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
-        let nobody_has_it = self.report.degraded && self.is_sole_voter();
+        let loses_only_copy = self.report.degraded && self.is_sole_voter();
         for (n, scan) in self.scans.iter().enumerate() {
             if kept.contains(&n) {
                 continue;
             }
-            let lost = nobody_has_it && rewritten != Some(n) && !scan.untouched;
-            let aside = scan.fault.is_some() || lost;
-            let list = if aside { &mut self.broken } else { &mut self.obsolete };
+            let may_have_only_copy = loses_only_copy && rewritten != Some(n) && !scan.untouched;
+            let quarantines = scan.fault.is_some() || may_have_only_copy;
+            let list = if quarantines { &mut self.broken } else { &mut self.obsolete };
             list.push(scan.file.name.clone());
         }
     }
@@ -307,21 +307,14 @@ impl DirectoryScan<'_> {
     /// degraded, with the undamaged entries.
     fn plan_after_corruption(mut self, end: EndState) -> Result<RecoveryPlan, OpenError> {
         let snapshot = self.snapshots.first().cloned();
-        let usable = |replay: &Replay| match &snapshot {
-            Some(snapshot) => replay.contains(snapshot.base.position),
-            None => replay.base.position.index == LogIndex(0),
-        };
-        let replays = std::mem::take(&mut self.replays);
-        let mut runs = self.runs.iter().cloned().zip(replays).rev();
-        let prefix = runs.find_map(|(run, replay)| Some((run, replay.filter(usable)?)));
-        drop(runs);
+        let prefix = self.take_last_usable_run(snapshot.as_ref());
         let damage = self.corruption_after_prefix(prefix.as_ref().map(|(run, _)| run));
         let before = self.last_segment_header().map_or_default(|header| header.repairs);
-        let kept = match (&prefix, &snapshot) {
+        let last_kept = match (&prefix, &snapshot) {
             (Some((_, replay)), _) => Some(replay.state.last_position()),
             (None, snapshot) => snapshot.as_ref().map(|snapshot| snapshot.base.position),
         };
-        let nothing_lost = kept == Some(end.last);
+        let nothing_lost = last_kept == Some(end.last);
         let mut repairs = before;
         if !nothing_lost {
             let sole = self.is_sole_voter();
@@ -356,22 +349,44 @@ impl DirectoryScan<'_> {
         })
     }
 
+    /// Finds the last run that continues this snapshot, or without one begins at index 0.
+    fn take_last_usable_run(
+        &mut self,
+        snapshot: Option<&Snapshot>,
+    ) -> Option<(Range<usize>, Replay)> {
+        let replays = std::mem::take(&mut self.replays);
+        for (run, replay) in self.runs.iter().cloned().zip(replays).rev() {
+            let Some(replay) = replay else { continue };
+            let is_usable = match snapshot {
+                Some(snapshot) => replay.contains(snapshot.base.position),
+                None => replay.base.position.index == LogIndex(0),
+            };
+            if is_usable {
+                return Some((run, replay));
+            }
+        }
+        None
+    }
+
     /// The damage at the end of the kept entries, for the error message.
     fn corruption_after_prefix(&self, prefix: Option<&Range<usize>>) -> Damage {
-        let last = self.scans.last();
-        let run = prefix.and_then(|prefix| self.runs.iter().position(|run| run == prefix));
-        let at_end = || last.and_then(|scan| scan.fault.clone());
-        let missing = || Damage {
+        let kept_run = prefix.and_then(|prefix| self.runs.iter().position(|run| run == prefix));
+        let between_runs = match kept_run {
+            Some(run) => self.breaks.get(run),
+            None => self.breaks.last(),
+        };
+        if let Some(damage) = between_runs {
+            return damage.clone();
+        }
+        if let Some(in_last_segment) = self.scans.last().and_then(|scan| scan.fault.as_ref()) {
+            return in_last_segment.clone();
+        }
+        Damage {
             file: self.scans.first().map_or_default(|scan| scan.file.name.clone()),
             offset: 0,
             what: "the segments before it are missing, and no whole snapshot stands for them"
                 .to_owned(),
-        };
-        match run {
-            Some(run) => self.breaks.get(run).cloned().or_else(at_end),
-            None => self.breaks.last().cloned().or_else(at_end),
         }
-        .unwrap_or_else(missing)
     }
 
     fn last_segment_header(&self) -> Option<&SegmentHeader> {
@@ -386,7 +401,9 @@ impl DirectoryScan<'_> {
         };
         let batches = self.scans.last().map_or(&[][..], |scan| &scan.batches);
         for (_, record) in batches.iter().flat_map(|batch| &batch.records) {
-            membership = record.membership_change().cloned().unwrap_or(membership);
+            if let Some(changed) = record.membership_change() {
+                membership = changed.clone();
+            }
         }
         let after_damage = self.scans.last().and_then(|scan| scan.surviving_members.clone());
         is_sole_voter(&after_damage.unwrap_or(membership), self.config)
@@ -395,9 +412,9 @@ impl DirectoryScan<'_> {
     /// Whether a run depends on the newest snapshot alone, once this opening has renamed or removed
     /// other files. If no such file goes, an earlier start has made the snapshot durable.
     fn relies_on_snapshot(&self, run: &Range<usize>, replay: &Replay) -> bool {
-        let segments_go = self.scans[..run.start].iter().any(|scan| !scan.untouched);
-        let snapshots_go = self.judged.len() > self.snapshots.len();
-        replay.base.position.index > LogIndex(0) && (segments_go || snapshots_go)
+        let drops_segments = self.scans[..run.start].iter().any(|scan| !scan.untouched);
+        let drops_snapshots = self.checked_snapshots.len() > self.snapshots.len();
+        replay.base.position.index > LogIndex(0) && (drops_segments || drops_snapshots)
     }
 
     /// Plans to keep a run, and to write its last segment again. After damage, this also records
@@ -409,36 +426,28 @@ impl DirectoryScan<'_> {
         snapshot: Option<Snapshot>,
         repaired: Option<(EndState, LossRecord)>,
     ) -> Result<RecoveryPlan, OpenError> {
-        let id = self.next_segment_id();
-        let unsure = snapshot.clone().filter(|_| self.relies_on_snapshot(&run, &replay));
-        let goes_up_to = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
-        let forgotten = replay.drop_compacted_entries(goes_up_to);
-        forgotten.map_err(|what| OpenError::corrupt("the log", 0, what))?;
+        let snapshot_to_rewrite =
+            if self.relies_on_snapshot(&run, &replay) { snapshot.clone() } else { None };
+        let snapshot_index = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
+        replay
+            .drop_compacted_entries(snapshot_index)
+            .map_err(|what| OpenError::corrupt("the log", 0, what))?;
         // The last segment is empty if the process ended during a roll. The seal before it may not
         // be durable, so the tail is the segment before.
-        let untouched = self.scans[run.end - 1].untouched;
-        let tail = if untouched && run.len() > 1 { run.end - 2 } else { run.end - 1 };
-        let first = tail.min(run.start + replay.reset_in.unwrap_or_default());
-        self.mark_for_removal(&(first..tail), Some(tail));
-        let segments = self.scans[..run.start].iter().map(|scan| scan.file.name.clone());
-        let files = self.obsolete.iter().chain(&self.broken);
-        let snapshots = files.filter(|name| is_snapshot(name)).cloned();
-        let stand_behind: Vec<String> = segments.chain(snapshots).collect();
+        let is_last_empty = self.scans[run.end - 1].untouched;
+        let tail_at = if is_last_empty && run.len() > 1 { run.end - 2 } else { run.end - 1 };
+        let first_kept = tail_at.min(run.start + replay.reset_in.unwrap_or(0));
+        self.mark_for_removal(&(first_kept..tail_at), Some(tail_at));
+        let fallback_files = self.fallback_files(&run);
         let mut state = replay.state.clone();
-        let scan = &mut self.scans[tail];
-        let rewritten = Some(scan.file.name.clone());
-        let batches = std::mem::take(&mut scan.batches);
-        let batches = batches.into_iter().map(|batch| {
-            let ScannedBatch { offset: _, outcome, records } = batch;
-            TailBatch { outcome, records }
-        });
-        let mut batches: Vec<_> = batches.collect();
-        let header = scan.header.clone();
-        let mut header = header.unwrap_or_else(|| unreachable!("a run has headers"));
-        header.id = id;
+        let tail_name = self.scans[tail_at].file.name.clone();
+        let mut tail = self.take_tail(tail_at);
         // Not the repairs in the tail's own header: there may be later ones.
-        let repairs = repaired.map_or(state.data_loss_record(), |(_, repairs)| repairs);
-        header.repairs = repairs;
+        let repairs = match repaired {
+            Some((_, repairs)) => repairs,
+            None => state.data_loss_record(),
+        };
+        tail.header.repairs = repairs;
         state.set_data_loss_record(repairs);
         if let Some((end, _)) = repaired
             && state.hard_state() != end.hard_state
@@ -446,34 +455,54 @@ impl DirectoryScan<'_> {
             let group = state.group_or(self.config.group);
             let record = Record::HardState(end.hard_state);
             state.apply_record(group, &record).map_err(|what| {
-                OpenError::corrupt(&scan.file.name, 0, format!("behind the damage {what}"))
+                OpenError::corrupt(&tail_name, 0, format!("behind the damage {what}"))
             })?;
             let records = vec![(group, record)];
-            batches.push(TailBatch { outcome: state.last_vote_and_entry(), records });
+            tail.batches.push(TailBatch { outcome: state.last_vote_and_entry(), records });
         }
         let hard_state = state.hard_state();
         let beginnings = &replay.beginnings;
         let is_beginning = |scan: usize| beginnings.get(scan - run.start) == Some(&true);
-        let tail_is_beginning = is_beginning(tail);
-        let sealed = (first..tail).filter_map(|n| {
+        let tail_is_beginning = is_beginning(tail_at);
+        let sealed = (first_kept..tail_at).filter_map(|n| {
             let (name, header) = (self.scans[n].file.name.clone(), self.scans[n].header.clone()?);
             Some(SealedSegment { name, header, is_beginning: is_beginning(n) })
         });
         let sealed: Vec<_> = sealed.collect();
         let Replay { base, entries, .. } = replay;
-        let (LossRecord { disk_epoch, lost }, tail) = (repairs, RecoveredTail { header, batches });
+        let LossRecord { disk_epoch, lost } = repairs;
         Ok(RecoveryPlan {
             restored: Restored { hard_state, disk_epoch, lost, base, entries, snapshot },
             log: RecoveredLog { state, tail, tail_is_beginning, sealed },
             held: self.snapshots.into_iter().rev().collect(),
-            unsure,
-            may_stay: repaired.is_none().then_some(stand_behind),
+            snapshot_to_rewrite,
+            may_stay: if repaired.is_some() { None } else { Some(fallback_files) },
             obsolete: self.obsolete,
             broken: self.broken,
             quarantines_again: self.quarantines_again,
-            rewritten,
+            rewritten: Some(tail_name),
             report: self.report,
         })
+    }
+
+    fn fallback_files(&self, run: &Range<usize>) -> Vec<String> {
+        let segments = self.scans[..run.start].iter().map(|scan| scan.file.name.clone());
+        let files = self.obsolete.iter().chain(&self.broken);
+        let snapshots = files.filter(|name| is_snapshot(name)).cloned();
+        segments.chain(snapshots).collect()
+    }
+
+    fn take_tail(&mut self, tail_at: usize) -> RecoveredTail {
+        let id = self.next_segment_id();
+        let scan = &mut self.scans[tail_at];
+        let batches = std::mem::take(&mut scan.batches).into_iter().map(|batch| {
+            let ScannedBatch { offset: _, outcome, records } = batch;
+            TailBatch { outcome, records }
+        });
+        let header = scan.header.clone();
+        let mut header = header.unwrap_or_else(|| unreachable!("a run has headers"));
+        header.id = id;
+        RecoveredTail { header, batches: batches.collect() }
     }
 }
 

@@ -54,7 +54,8 @@ impl Replay {
             beginnings: Vec::new(),
             compacted: None,
         };
-        let (is_first, first_index) = (first.previous.is_none(), first.base.position.index);
+        let has_predecessor = first.previous.is_some();
+        let first_base = first.base.position.index;
         for (segment, scan) in run.iter().enumerate() {
             let Some(header) = &scan.header else { break };
             // The first header always continues its own state.
@@ -72,12 +73,15 @@ impl Replay {
                             replay.beginnings.fill(false);
                         }
                         Record::Truncate(from) => {
-                            if !is_first && replay.reset_in.is_none() && *from <= first_index {
+                            let cuts_before_run = replay.reset_in.is_none() && *from <= first_base;
+                            if has_predecessor && cuts_before_run {
                                 return Err(InvalidLog::NoBeginning);
                             }
                             for (beginning, scan) in replay.beginnings.iter_mut().zip(run) {
                                 let base = scan.header.as_ref().map(|it| it.base.position.index);
-                                *beginning &= base.is_none_or(|base| base < *from);
+                                if base.is_some_and(|base| base >= *from) {
+                                    *beginning = false;
+                                }
                             }
                         }
                         _ => {}
@@ -130,8 +134,8 @@ impl Replay {
     fn record_compaction(&mut self, group: GroupId, base: &LogBase) -> Result<(), String> {
         self.state.check_or_set_group(group)?;
         let index = base.position.index;
-        let is_more = self.compacted.as_ref().is_none_or(|it| it.position.index < index);
-        if is_more && self.state.can_compact(base)? {
+        let reaches_further = self.compacted.as_ref().is_none_or(|it| it.position.index < index);
+        if reaches_further && self.state.can_compact(base)? {
             self.compacted = Some(base.clone());
         }
         Ok(())
@@ -144,9 +148,14 @@ impl Replay {
 
     fn position_at(&self, index: LogIndex) -> Option<LogPosition> {
         let base = self.base.position;
-        let above = index.0.checked_sub(base.index.0)?;
-        let Some(slot) = above.checked_sub(1) else { return Some(base) };
-        self.entries.get(usize::try_from(slot).ok()?).map(Entry::position)
+        if index < base.index {
+            return None;
+        }
+        if index == base.index {
+            return Some(base);
+        }
+        let slot = usize::try_from(index.0 - base.index.0 - 1).ok()?;
+        self.entries.get(slot).map(Entry::position)
     }
 
     /// Drops the compacted entries, if the snapshot up to this index replaces them.

@@ -23,6 +23,8 @@ use crate::shared_disk::group::GroupNames;
 /// Far more than the longest log that a group can bring into one batch.
 const SEGMENT_FILE_BYTES_MAX: u64 = 16 << 30;
 
+const SEGMENT_ID_MAX: u64 = 1 << 62;
+
 /// The last segment has this after its name for a moment, while a start makes that name durable.
 pub(super) const RENAMED_SUFFIX: &str = ".renamed";
 
@@ -77,7 +79,7 @@ pub(super) fn segment_ids(names: &[String]) -> Result<Vec<u64>, OpenError> {
             continue;
         };
         match number.parse() {
-            Ok(id @ 1..=0x4000_0000_0000_0000) if segment_name(id) == name => ids.push(id),
+            Ok(id @ 1..=SEGMENT_ID_MAX) if segment_name(id) == name => ids.push(id),
             _ => {
                 return Err(OpenError::invalid_segment_name(
                     &GroupNames::of_shared_log().physical(name),
@@ -96,7 +98,9 @@ pub(super) fn read(
     names: &[String],
     journal: Option<JournalHeader>,
 ) -> Result<Option<Found>, OpenError> {
-    if let Some(found) = journal.map(|it| it.version).filter(|it| *it > SHARED_FORMAT_VERSION) {
+    if let Some(JournalHeader { version: found, .. }) = journal
+        && found > SHARED_FORMAT_VERSION
+    {
         return Err(OpenError::UnsupportedVersion { file: JOURNAL_FILE.to_owned(), found });
     }
     let is_established = journal.is_some_and(|it| it.version == SHARED_FORMAT_VERSION);
@@ -121,11 +125,20 @@ pub(super) fn read(
         return Err(OpenError::corrupt(&file_name(last), 0, what));
     }
     // A checkpoint is durable before its segment has a name.
-    let unproven = content.batches.get(&content.last).filter(|_| content.last > 0);
-    let unsettled = unproven.into_iter().flatten().map(|row| row.group).collect();
-    let (groups, sound, unsound, marked, damages) = Default::default();
-    let mut found =
-        Found { header, tail: content.tail(), groups, sound, unsound, marked, damages, unsettled };
+    let unsettled = match content.batches.get(&content.last) {
+        Some(rows) if content.last > 0 => rows.iter().map(|row| row.group).collect(),
+        _ => BTreeSet::new(),
+    };
+    let mut found = Found {
+        header,
+        tail: content.tail(),
+        groups: GroupLogs::default(),
+        sound: BTreeMap::new(),
+        unsound: BTreeSet::new(),
+        marked: BTreeSet::new(),
+        damages: BTreeMap::new(),
+        unsettled,
+    };
     found.add_segment(last, found.header.bytes, &content);
     supply_entries(last, content, &mut by_id);
     for &id in earlier {
@@ -221,17 +234,20 @@ pub(super) fn read_segment(
     };
     let mut sectors = bytes.chunks(SECTOR_BYTES);
     let copies = [sectors.next(), sectors.next_back()].map(|it| SharedSegmentHeader::decode(it?));
-    let header = match copies
-        .iter()
-        .flatten()
-        .find(|it| it.as_ref().is_ok_and(|it| it.id == id) || it.is_err())
-    {
-        Some(Ok(header)) => header,
-        Some(&Err(found)) => {
-            return Err(OpenError::UnsupportedVersion { file: file_name(id), found });
+    let mut valid_copy = None;
+    for copy in copies.iter().flatten() {
+        match copy {
+            Ok(header) if header.id == id => {
+                valid_copy = Some(header);
+                break;
+            }
+            Ok(_) => {}
+            Err(version) => {
+                return Err(OpenError::UnsupportedVersion { file: file_name(id), found: *version });
+            }
         }
-        None => return Ok(None),
-    };
+    }
+    let Some(header) = valid_copy else { return Ok(None) };
     let mut content = SharedSegmentReader { header, bytes: &bytes }.read();
     if copies[0] != copies[1] {
         content.damaged_at = Some(0);

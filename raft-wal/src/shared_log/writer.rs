@@ -35,7 +35,7 @@ use crate::wal::{Completion, OnRewritten, WriterJob};
 const DETAILS_BYTES: u64 = 2 * 512;
 
 /// The snapshots of a group are looked for in one of so many checks: twice a minute.
-const CHECKS_PER_GROUP: u64 = 60;
+const SNAPSHOT_CHECK_PERIOD: u64 = 60;
 
 /// An upper bound on the bytes that a write adds to a batch.
 pub(super) fn write_bytes(write: &Write) -> u64 {
@@ -155,7 +155,7 @@ impl SharedWriter {
                 self.cleaner.on_change(&self.files);
             }
             for task in std::mem::take(&mut self.waiting).into_iter().chain(new) {
-                self.take(task)?;
+                self.handle_task(task)?;
                 if self.files.pending_bytes >= self.batch_bytes {
                     self.commit()?;
                 }
@@ -176,7 +176,7 @@ impl SharedWriter {
         }
     }
 
-    fn take(&mut self, task: WriterTask) -> Result<(), WalError> {
+    fn handle_task(&mut self, task: WriterTask) -> Result<(), WalError> {
         match task {
             WriterTask::Job(group, job) => {
                 if let Some(job) = self.try_job(&group, job)? {
@@ -210,10 +210,14 @@ impl SharedWriter {
                 let _ = reply.send(Err(no_room())); // The caller waits, unless its process has ended.
             }
             WriterTask::Close(_, reply) => self.answers.replies.push(reply),
-            WriterTask::Replace(id, content, reply) => match self.replace(id, *content)? {
-                true => self.answers.replies.push(reply),
-                false => drop(reply.send(Err(no_room()))),
-            },
+            WriterTask::Replace(id, content, reply) => {
+                let has_room = self.replace(id, *content)?;
+                if has_room {
+                    self.answers.replies.push(reply);
+                } else {
+                    drop(reply.send(Err(no_room())));
+                }
+            }
             WriterTask::PreallocatedSegment(preallocated) => {
                 self.files.on_preallocated(preallocated)?;
             }
@@ -248,15 +252,17 @@ impl SharedWriter {
             WriterJob::Write(write) => {
                 return Ok(self.try_write(group, write)?.map(WriterJob::Write));
             }
-            WriterJob::MarkJoined if !self.files.admit(DETAILS_BYTES, Priority::Vote)? => {
-                return Ok(Some(WriterJob::MarkJoined));
-            }
-            WriterJob::MarkJoined => self.shared.groups().change(group.id, |group, _| {
-                if let Some(head) = &mut group.head {
-                    head.joined = true;
+            WriterJob::MarkJoined => {
+                if !self.files.admit(DETAILS_BYTES, Priority::Vote)? {
+                    return Ok(Some(WriterJob::MarkJoined));
                 }
-                group.refresh_details();
-            }),
+                self.shared.groups().change(group.id, |group, _| {
+                    if let Some(head) = &mut group.head {
+                        head.joined = true;
+                    }
+                    group.refresh_details();
+                });
+            }
         }
         Ok(None)
     }
@@ -268,9 +274,8 @@ impl SharedWriter {
     ) -> Result<Option<Write>, WalError> {
         if let Some(snapshot) = write.snapshot() {
             // A start refuses a snapshot of a later term than the vote, and takes any other for the log.
-            if !self.try_vote(group, write.hard_state())?
-                || !self.files.admit(write_bytes(&write), Priority::Command)?
-            {
+            let is_vote_durable = self.try_vote(group, write.hard_state())?;
+            if !is_vote_durable || !self.files.admit(write_bytes(&write), Priority::Command)? {
                 return Ok(Some(write));
             }
             match group.snapshots.commit_received_keeping_obsolete(snapshot) {
@@ -282,13 +287,14 @@ impl SharedWriter {
                     return Ok(None);
                 }
             }
-        } else if !self
-            .files
-            .admit(write_bytes(&write), priority(Log::must_wait_on_full_disk(&write)))?
-        {
-            return Ok(Some(write));
+        } else {
+            let may_wait = Log::must_wait_on_full_disk(&write);
+            if !self.files.admit(write_bytes(&write), priority(may_wait))? {
+                return Ok(Some(write));
+            }
         }
-        if self.apply(group, &write) {
+        let is_applied = self.apply_in_memory(group, &write);
+        if is_applied {
             self.answers.writes.push((Arc::clone(group), write));
         }
         Ok(None)
@@ -304,14 +310,14 @@ impl SharedWriter {
             .and_then(|it| Some(it.head.as_ref()?.hard_state));
         let mut is_applied = vote.is_none() || vote == stored;
         if !is_applied && self.files.admit(2 * ROW_BYTES, Priority::Vote)? {
-            is_applied = self.apply(group, &Write::detached(vote, None, Vec::new()));
+            is_applied = self.apply_in_memory(group, &Write::detached(vote, None, Vec::new()));
         }
         self.commit()?;
         Ok(is_applied)
     }
 
     /// A write that does not continue its log ends only its group.
-    fn apply(&self, open: &OpenGroup, write: &Write) -> bool {
+    fn apply_in_memory(&self, open: &OpenGroup, write: &Write) -> bool {
         let at = (self.node, self.files.segments.current.next_batch());
         let outcome =
             self.shared.groups().change(open.id, |group, usage| group.write(write, at, usage));
@@ -333,7 +339,8 @@ impl SharedWriter {
         // An obsolete snapshot, or a copy in progress, may have the secret that a purge is to erase.
         let has_old_files =
             || open.snapshots.has_obsolete() || open.snapshot_work.try_lock().is_err();
-        if needs_copy || matches!(compaction.cause, CompactionCause::Purge(_)) && has_old_files() {
+        let is_purge = matches!(compaction.cause, CompactionCause::Purge(_));
+        if needs_copy || (is_purge && has_old_files()) {
             self.snapshot_work.push(open, Some(compaction));
             return Ok(());
         }
@@ -386,9 +393,8 @@ impl SharedWriter {
         let groups = self.shared.groups();
         let base = groups.by_id.get(&open.id).and_then(|group| {
             let head = group.head.as_ref()?;
-            group.position_at(
-                first.map_or(head.last.index, LogIndex::prev).max(head.base.position.index),
-            )
+            let last_dropped = first.map_or(head.last.index, LogIndex::prev);
+            group.position_at(last_dropped.max(head.base.position.index))
         });
         drop(groups);
         let Some(base) = base else {
@@ -412,27 +418,30 @@ impl SharedWriter {
         (log, tombstone): (Option<StoredLog>, Option<Tombstone>),
     ) -> Result<bool, WalError> {
         self.files.end_pause(); // The caller would get an error, and may just have made room.
-        let bytes = |it: &StoredLog| {
-            2 * log_base_encoded_len(&it.head.base)
-                + it.entries.iter().map(entry_encoded_len).sum::<u64>()
+        let log_bytes = |log: &StoredLog| {
+            2 * log_base_encoded_len(&log.head.base)
+                + log.entries.iter().map(entry_encoded_len).sum::<u64>()
         };
-        if !self
-            .files
-            .admit(DETAILS_BYTES + log.as_ref().map_or(0, bytes), priority(log.is_some()))?
-        {
+        let bytes = DETAILS_BYTES + log.as_ref().map_or(0, log_bytes);
+        let priority = if log.is_some() { Priority::Command } else { Priority::Vote };
+        if !self.files.admit(bytes, priority)? {
             return Ok(false);
         }
-        let now = self.files.segments.current.next_batch();
+        let next_batch = self.files.segments.current.next_batch();
         self.shared.groups().change(id, |group, usage| {
             group.set_tombstone(tombstone);
-            group.replace(log, now, usage);
+            group.replace(log, next_batch, usage);
         });
         self.files.segments.damaged.needed_by.remove(&id);
         Ok(true)
     }
 
     fn repair(&mut self, segment: u64, damage: &Damage) {
-        if self.files.segments.sealed.contains_key(&segment) && self.cleaner.doom(segment) {
+        if !self.files.segments.sealed.contains_key(&segment) {
+            return;
+        }
+        let is_new_damage = self.cleaner.doom(segment);
+        if is_new_damage {
             tracing::error!(%damage, "a segment was damaged at rest: its entries are written again");
             self.shared.meters.record_scrub(0, true);
             self.shared.meters.record_repair();
@@ -453,12 +462,11 @@ impl SharedWriter {
             }
         }
         let started = now();
-        if let Some(bytes) =
-            self.files.write().inspect_err(|it| self.shared.directory.poison(it))?
-        {
+        let synced = self.files.write().inspect_err(|error| self.shared.directory.poison(error))?;
+        if let Some(bytes) = synced {
             let finished = now();
             self.sync_marker_due = Some(finished + self.sync_marker_after);
-            self.count(&writes, bytes, finished - started);
+            self.record_stats(&writes, bytes, finished - started);
         }
         if !purges.is_empty() {
             self.cleaner.purge(&self.files, purges);
@@ -478,7 +486,7 @@ impl SharedWriter {
         Ok(())
     }
 
-    fn count(&self, writes: &[(Arc<OpenGroup>, Write)], bytes: u64, took: Duration) {
+    fn record_stats(&self, writes: &[(Arc<OpenGroup>, Write)], bytes: u64, took: Duration) {
         let mut entries = 0;
         for (group, write) in writes {
             entries += write.entries().len() as u64;
@@ -503,13 +511,13 @@ impl SharedWriter {
     fn maintain(&mut self) -> Result<(), WalError> {
         let now = now();
         // A marker takes no room from votes, and delays no write: that proves as much.
-        if self
-            .sync_marker_due
-            .take_if(|due| *due <= now && self.shared.queue().tasks.is_empty())
-            .is_some()
-            && self.files.segments.current.room(false) > 0
-        {
-            self.files.mark()?;
+        let is_marker_due = self.sync_marker_due.is_some_and(|due| due <= now);
+        if is_marker_due && self.shared.queue().tasks.is_empty() {
+            self.sync_marker_due = None;
+            let room_without_reserve = self.files.segments.current.room(false);
+            if room_without_reserve > 0 {
+                self.files.mark()?;
+            }
         }
         self.budget.enforce(&self.shared, now);
         if self.check_due <= now {
@@ -532,8 +540,9 @@ impl SharedWriter {
             );
         }
         let queue = self.shared.queue();
-        let is_due =
-            |it: &&Arc<OpenGroup>| it.id.0 % CHECKS_PER_GROUP == self.checks % CHECKS_PER_GROUP;
+        let is_due = |it: &&Arc<OpenGroup>| {
+            it.id.0 % SNAPSHOT_CHECK_PERIOD == self.checks % SNAPSHOT_CHECK_PERIOD
+        };
         let due: Vec<_> = queue.open.values().filter(is_due).cloned().collect();
         drop(queue);
         for group in due {

@@ -7,7 +7,7 @@ use crate::config::WalConfig;
 pub(super) struct Timers {
     sync_marker_after: Duration,
     scrub_interval: Duration,
-    files_interval: Duration,
+    file_check_interval: Duration,
     /// How long to wait before the next attempt to allocate on a full disk.
     pub(super) space_retry: Duration,
     /// When to write a sync marker.
@@ -15,26 +15,25 @@ pub(super) struct Timers {
     /// When to check the next file for damage.
     pub(super) scrub: Option<Instant>,
     /// When to retry the preallocation.
-    pub(super) space: Option<Instant>,
+    pub(super) preallocation_retry: Option<Instant>,
     /// When to check that no file is missing.
-    pub(super) files: Option<Instant>,
+    pub(super) file_check: Option<Instant>,
 }
 
 impl Timers {
     pub(super) fn new(config: &WalConfig, is_one_of_many: bool, now: Instant) -> Self {
         let WalConfig { sync_marker_after, scrub_interval, .. } = *config;
-        let space_retry = SPACE_RETRY;
-        let files_interval = if is_one_of_many { SHARED_FILES_INTERVAL } else { FILES_INTERVAL };
-        let (sync_marker, scrub, space, files) = (None, None, None, None);
+        let file_check_interval =
+            if is_one_of_many { SHARED_FILE_CHECK_INTERVAL } else { FILE_CHECK_INTERVAL };
         let mut timers = Self {
             sync_marker_after,
             scrub_interval,
-            files_interval,
-            space_retry,
-            sync_marker,
-            scrub,
-            space,
-            files,
+            file_check_interval,
+            space_retry: SPACE_RETRY,
+            sync_marker: None,
+            scrub: None,
+            preallocation_retry: None,
+            file_check: None,
         };
         if !scrub_interval.is_zero() {
             timers.schedule_scrub(now);
@@ -44,7 +43,10 @@ impl Timers {
 
     /// The earliest timer.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        [self.sync_marker, self.scrub, self.space, self.files].into_iter().flatten().min()
+        [self.sync_marker, self.scrub, self.preallocation_retry, self.file_check]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     pub(super) fn schedule_sync_marker(&mut self, now: Instant) {
@@ -56,16 +58,16 @@ impl Timers {
     }
 
     pub(super) fn schedule_missing_file_check(&mut self, now: Instant) {
-        self.files = Some(now + self.files_interval);
+        self.file_check = Some(now + self.file_check_interval);
     }
 
     pub(super) fn schedule_disk_full_retry(&mut self, now: Instant) {
-        self.space = Some(now + self.space_retry);
+        self.preallocation_retry = Some(now + self.space_retry);
     }
 
     /// Whether the log may preallocate: the last attempt succeeded, or enough time has passed.
     pub(super) fn may_preallocate(&self, now: Instant) -> bool {
-        self.space.is_none_or(|at| at <= now)
+        self.preallocation_retry.is_none_or(|at| at <= now)
     }
 }
 
@@ -77,8 +79,8 @@ pub(super) fn clear_if_expired(timer: &mut Option<Instant>, now: Instant) -> boo
 const SPACE_RETRY: Duration = Duration::from_millis(500);
 
 /// How long a missing file other than the current segment can go unnoticed.
-const FILES_INTERVAL: Duration = Duration::from_millis(500);
-const SHARED_FILES_INTERVAL: Duration = Duration::from_secs(30);
+const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const SHARED_FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use raft_core::{Entry, LogBase, Write};
 use raft_env::now;
@@ -26,13 +27,13 @@ struct Failed;
 pub(super) struct Writer {
     shared: Arc<WalShared>,
     log: Log,
-    helpers: Background,
+    background: Background,
     timers: Timers,
     meters: Meters,
     batch_bytes: u64,
     batch_records: usize,
     /// Whether the next rewriting repairs damage.
-    damaged: bool,
+    has_reported_damage: bool,
     on_completion: OnCompletion,
 }
 
@@ -52,7 +53,7 @@ impl Writer {
     pub(super) fn new(
         shared: &Arc<WalShared>,
         log: Log,
-        helpers: Background,
+        background: Background,
         mut timers: Timers,
         config: &WalConfig,
         on_completion: OnCompletion,
@@ -63,10 +64,10 @@ impl Writer {
             timers,
             meters: Meters::new(config.metrics_label.as_deref(), lock(&shared.stats).damages),
             log,
-            helpers,
+            background,
             batch_bytes: config.batch_bytes,
             batch_records: config.batch_records,
-            damaged: false,
+            has_reported_damage: false,
             on_completion,
         }
     }
@@ -81,20 +82,20 @@ impl Writer {
                 writer.report_fatal_error(WalError::WriterPanicked);
                 Err(Failed)
             });
-            if let Some(writer) = running.take_if(|_| matches!(step, Ok(Step::Done) | Err(Failed)))
-            {
+            let has_ended = matches!(step, Ok(Step::Done) | Err(Failed));
+            if has_ended && let Some(writer) = running.take() {
                 writer.close(step.is_ok());
             }
             step.unwrap_or(Step::Done)
         })
     }
 
-    fn close(mut self, is_sound: bool) {
-        self.helpers.stop();
+    fn close(mut self, is_orderly: bool) {
+        self.background.stop();
         // All writes are durable. Only a sync marker may still lack space, and it only helps a
         // later start.
         let outcome =
-            if is_sound { ignore_no_space(self.log.close()) } else { Err(WalError::Poisoned) };
+            if is_orderly { ignore_no_space(self.log.close()) } else { Err(WalError::Poisoned) };
         *lock(&self.shared.outcome) = Some(outcome);
     }
 
@@ -102,7 +103,7 @@ impl Writer {
         let done = match self.take_work() {
             WriterWork::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
             WriterWork::Compact(base) => self.compact(&base),
-            WriterWork::Rewrite(entries, then) => self.rewrite_entries(&entries).map(then),
+            WriterWork::Rewrite(entries, then) => self.rewrite_entries(&entries, then),
             WriterWork::MarkJoined => {
                 StoredIdentity::persist_joined_flag(self.log.disk()).map_err(WalError::from)
             }
@@ -132,13 +133,13 @@ impl Writer {
     fn take_work(&self) -> WriterWork {
         let mut queue = self.shared.lock_queue();
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
-        let mut overtaken = 0;
-        while let Some(job) = queue.jobs.get(overtaken) {
+        let mut skipped_compactions = 0;
+        while let Some(job) = queue.jobs.get(skipped_compactions) {
             let write = match job {
                 WriterJob::Write(write) => write,
                 // It drops only committed entries, so it can wait for the end of this batch.
                 WriterJob::Compact(_) if !batch.is_empty() => {
-                    overtaken += 1;
+                    skipped_compactions += 1;
                     continue;
                 }
                 WriterJob::Compact(_) | WriterJob::Rewrite(..) | WriterJob::MarkJoined => break,
@@ -146,14 +147,14 @@ impl Writer {
             bytes += Log::write_encoded_len(write);
             // Besides the entries, a write may have a vote, a truncation and a snapshot.
             records += write.entries().len() + 3;
-            let full = bytes > self.batch_bytes
+            let needs_next_batch = bytes > self.batch_bytes
                 || records > self.batch_records
                 // A write with a snapshot begins a new segment.
                 || write.snapshot().is_some();
-            if full && !batch.is_empty() {
+            if needs_next_batch && !batch.is_empty() {
                 break;
             }
-            if let Some(WriterJob::Write(write)) = queue.jobs.remove(overtaken) {
+            if let Some(WriterJob::Write(write)) = queue.jobs.remove(skipped_compactions) {
                 batch.push(write);
             }
         }
@@ -172,9 +173,9 @@ impl Writer {
 
     /// Writes a batch. On a full disk, the first bulk write and all after it wait for space.
     fn write_retrying_on_full_disk(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
-        let mut waits = false;
+        let mut has_waited = false;
         while let Err(error) = self.write_until_disk_full(batch) {
-            self.wait_for_space(error, &mut waits, batch)?;
+            self.wait_for_space(error, &mut has_waited, batch)?;
         }
         Ok(())
     }
@@ -184,16 +185,18 @@ impl Writer {
     fn wait_for_space(
         &mut self,
         error: WalError,
-        waits: &mut bool,
+        has_waited: &mut bool,
         batch: &[Write],
     ) -> Result<(), WalError> {
         if !error.is_no_space() {
             return Err(error);
         }
-        lock(&self.shared.stats).waits_for_space += u64::from(!std::mem::replace(waits, true));
+        let is_first_wait = !*has_waited;
+        *has_waited = true;
+        lock(&self.shared.stats).waits_for_space += u64::from(is_first_wait);
         self.set_disk_full(&error);
-        let event = |queue: &WriterQueue| queue.closed || !queue.findings.is_empty();
-        let mut queue = self.shared.wait_for_queue(self.timers.space_retry, event);
+        let ends_wait = |queue: &WriterQueue| queue.closed || !queue.findings.is_empty();
+        let mut queue = self.shared.wait_for_queue(self.timers.space_retry, ends_wait);
         if queue.closed {
             return Err(error);
         }
@@ -214,7 +217,7 @@ impl Writer {
 
     fn check_files_if_due(&mut self) -> Result<(), WalError> {
         let now = raft_env::now();
-        if !clear_if_expired(&mut self.timers.files, now) {
+        if !clear_if_expired(&mut self.timers.file_check, now) {
             return Ok(());
         }
         self.timers.schedule_missing_file_check(now);
@@ -228,11 +231,9 @@ impl Writer {
             Err(error) if error.is_no_space() => error,
             done => return done,
         };
-        let modest = batch.iter().position(Log::must_wait_on_full_disk).unwrap_or_default();
-        if modest == 0 {
-            return Err(error);
-        }
-        let mut rest = batch.split_off(modest);
+        let first_bulk = batch.iter().position(Log::must_wait_on_full_disk);
+        let Some(first_bulk @ 1..) = first_bulk else { return Err(error) };
+        let mut rest = batch.split_off(first_bulk);
         let outcome = self.commit_batch(batch);
         batch.append(&mut rest);
         outcome?;
@@ -254,14 +255,28 @@ impl Writer {
         let took = now() - started;
         // A sync of a deleted file succeeds too. A new segment depends on the one before it.
         let has_rolled = self.log.segment_id() != segment;
-        if has_rolled { self.log.check_files_present() } else { self.log.check_segment_present() }?;
-        if has_rolled || waited && !self.log.preallocation_failed() {
+        if has_rolled {
+            self.log.check_files_present()?;
+        } else {
+            self.log.check_segment_present()?;
+        }
+        let has_found_space = has_rolled || (waited && !self.log.preallocation_failed());
+        if has_found_space {
             self.clear_disk_full();
         }
         self.timers.schedule_sync_marker(now());
         self.publish_free_bytes();
-        let room = batch.iter().map(|write| batch_encoded_len(Log::write_encoded_len(write))).sum();
-        self.shared.backlog.fetch_sub(room, Ordering::AcqRel);
+        let backlog_bytes =
+            batch.iter().map(|write| batch_encoded_len(Log::write_encoded_len(write))).sum();
+        self.shared.backlog.fetch_sub(backlog_bytes, Ordering::AcqRel);
+        self.record_stats(batch, took);
+        for write in batch.drain(..) {
+            (self.on_completion)(Completion::Durable(write.into_receipt()));
+        }
+        Ok(())
+    }
+
+    fn record_stats(&self, batch: &[Write], took: Duration) {
         let bytes: u64 = batch.iter().map(Log::write_encoded_len).sum();
         let mut stats = lock(&self.shared.stats);
         stats.batches += 1;
@@ -274,10 +289,6 @@ impl Writer {
         stats.total_sync += took;
         drop(stats);
         self.meters.record_sync(took, entries);
-        for write in batch.drain(..) {
-            (self.on_completion)(Completion::Durable(write.into_receipt()));
-        }
-        Ok(())
     }
 
     pub(super) fn publish_free_bytes(&self) {
@@ -287,28 +298,30 @@ impl Writer {
 
     /// Writes these entries again. The outer error ends the log; after the inner one, it goes on as
     /// it was.
-    fn rewrite_entries(&mut self, entries: &[Entry]) -> Result<Result<(), WalError>, WalError> {
+    fn rewrite_entries(&mut self, entries: &[Entry], then: OnRewritten) -> Result<(), WalError> {
         self.log.check_segment_present()?; // As for a compaction.
-        let damaged = std::mem::take(&mut self.damaged);
-        match self.log.rewrite(entries) {
+        let is_repair = std::mem::take(&mut self.has_reported_damage);
+        let outcome = match self.log.rewrite(entries) {
             Err(error @ (WalError::NoSpace { .. } | WalError::Refused { .. })) => {
                 // The damaged part was truncated or removed meanwhile, or there is no room. If the
                 // damage is still there, the next scrub finds it again.
                 tracing::warn!(%error, "the log cannot be rewritten yet");
-                Ok(Err(error))
+                Err(error)
             }
-            Ok(()) if !damaged => {
-                tracing::debug!("the log was rewritten from the older snapshot on");
-                Ok(Ok(()))
-            }
-            done => {
-                done?;
+            Err(fatal) => return Err(fatal),
+            Ok(()) if is_repair => {
                 lock(&self.shared.stats).repairs += 1;
                 self.meters.record_repair();
                 tracing::info!("a damaged segment was rewritten");
-                Ok(Ok(()))
+                Ok(())
             }
-        }
+            Ok(()) => {
+                tracing::debug!("the log was rewritten from the older snapshot on");
+                Ok(())
+            }
+        };
+        then(outcome);
+        Ok(())
     }
 
     /// Does the work that is due besides the jobs: file checks, sync markers, scrubs, and requests
@@ -319,10 +332,8 @@ impl Writer {
         let now = raft_env::now();
         // A waiting write proves as much as a marker. On a full disk the remaining room is for votes.
         let is_idle = self.shared.lock_queue().jobs.is_empty();
-        if is_idle
-            && clear_if_expired(&mut self.timers.sync_marker, now)
-            && !self.shared.room.is_disk_full()
-        {
+        let is_marker_due = is_idle && clear_if_expired(&mut self.timers.sync_marker, now);
+        if is_marker_due && !self.shared.room.is_disk_full() {
             ignore_no_space(self.log.write_sync_marker())?;
         }
         if clear_if_expired(&mut self.timers.scrub, now) {
@@ -330,15 +341,15 @@ impl Writer {
             // again later.
             self.timers.schedule_scrub(now);
             if let Some(job) = self.log.next_scrub() {
-                self.helpers.start_scrub(job);
+                self.background.start_scrub(job);
                 self.timers.scrub = None;
             }
         }
         if self.timers.may_preallocate(now)
             && let Some(job) = self.log.preallocation_wanted()
         {
-            self.timers.space = None;
-            self.helpers.start_preallocation(job);
+            self.timers.preallocation_retry = None;
+            self.background.start_preallocation(job);
         }
         self.publish_free_bytes();
         Ok(())
@@ -368,7 +379,7 @@ impl Writer {
                     self.meters.record_scrub(scrubbed.bytes(), scrubbed.damage().is_some());
                     let repair = self.log.on_scrub_result(&scrubbed)?;
                     if repair != Repair::None {
-                        self.damaged = true;
+                        self.has_reported_damage = true;
                         (self.on_completion)(Completion::Damaged(repair));
                     }
                 }
@@ -385,7 +396,7 @@ impl Writer {
     }
 
     fn clear_disk_full(&mut self) {
-        self.timers.space = None;
+        self.timers.preallocation_retry = None;
         if self.shared.room.set_disk_full(false) {
             self.meters.set_space_low(false);
             tracing::info!("there is room on the disk again");
