@@ -2,6 +2,14 @@
 //!
 //! This is a separate crate so that a state machine can be built and tested without the network.
 //! `raft-grpc` re-exports it.
+//!
+//! A state machine in memory implements `apply`, `snapshot` and `restore`, and should implement
+//! `knows`. One that keeps its state on its own disk also uses `end_batch`, `saved`, `sync` and the
+//! two methods for the id of the cluster.
+//!
+//! A *typed* state machine is `raft_grpc::typed::Typed`, which implements this trait for commands
+//! and a state that are Rust types. `Fatal`, `NotApplied`, `Unknown` and `StartError` are errors of
+//! `raft-grpc`.
 
 mod command_id;
 mod exactly_once;
@@ -32,23 +40,26 @@ pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 ///
 /// **All nodes begin with the same state**, usually the empty one, and so does each node that joins
 /// later. Only the log and its snapshots are replicated, and no node notices other data. To begin
-/// with existing data, pass a snapshot of it to `restore_backup`.
+/// with existing data, pass a snapshot of that data to `restore_backup` of `raft-grpc`.
 ///
 /// # Threads and overlap
+///
+/// The *apply thread* applies the commands. It is not part of the async runtime, and need not be
+/// the same thread for each call. A *read* is a caller's access to the state by shared reference.
 ///
 /// | call | runs on | can overlap |
 /// |---|---|---|
 /// | `try_apply`, `end_batch`, `save_cluster` | the apply thread; [quick](StateMachine::is_quick) commands also on the runtime | no other method, and no read |
 /// | `snapshot`, `sync`, `restore`, `saved_cluster` | the apply thread | reads, and the `snapshot` of a backup |
-/// | the same and `try_saved`, at the start | another thread that may block | nothing |
+/// | those four and `try_saved`, while the node starts | another thread that may block | nothing |
 /// | `snapshot` for a backup | a thread of its own | reads, and the methods that take `&self` |
 /// | a read | the caller's task | reads, and the methods that take `&self` |
-/// | the function of a [`Capture`] or a [`SyncState`] | a snapshot thread, or that of the start; for a backup, its caller's | everything else here |
+/// | the function of a [`Capture`] or a [`SyncState`] | a snapshot thread, or the thread that starts the node; for a backup, the thread of its caller | everything else here |
 /// | `drop` of the state that a `restore` has replaced | a thread of its own | every call of the new state |
 ///
-/// For its own snapshots, a node has either one `Capture` or one `SyncState` at a time. The capture of
-/// a backup can overlap both. Either may be dropped without being run, also on the runtime. The apply
-/// thread need not be the same for each call, and is not part of an async runtime.
+/// For its own snapshots, a node has either one `Capture` or one `SyncState` at a time. The capture
+/// of a backup can overlap both. A `Capture` or a `SyncState` may be dropped without being run,
+/// also on the async runtime.
 #[diagnostic::on_unimplemented(note = "if it implements `Replicated`, use `Typed<{Self}>`")]
 pub trait StateMachine: Send + Sync + Sized + 'static {
     /// Applies one committed command and returns the response for its proposer.
@@ -65,8 +76,9 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// [`knows`](StateMachine::knows): only commands that pass there come here.
     ///
     /// **A released command never changes its effect.** After an upgrade, each node replays the log
-    /// from its own snapshot with the new code, so the nodes would differ. That holds for the fix of
-    /// a bug too. Let a new command switch the new behaviour on.
+    /// from its own snapshot with the new code. These snapshots end at different entries, so a
+    /// changed effect would make the nodes differ. That holds for the fix of a bug too. Let a new
+    /// command switch the new behaviour on.
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes;
 
     /// [`apply`](StateMachine::apply) for a state machine whose database can fail. The node calls
@@ -114,7 +126,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// A node may apply up to a few hundred quick commands on the async runtime, because waking
     /// the thread of the state machine would take longer than they do. A slow command there delays
-    /// heartbeats, and on a host also the other groups.
+    /// heartbeats, and also the other Raft groups if the process runs several.
     #[doc(alias = "apply_inline")]
     fn is_quick(command: &[u8]) -> bool {
         let _ = command;
@@ -135,8 +147,9 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// If a database cannot open its read transaction here, let the capture return that error.
     fn snapshot(&self) -> Capture;
 
-    /// Ends a batch of up to a few hundred commands. `applied` is the last entry, which may be one
-    /// that was not for the state machine. Readers and proposers see the batch only after this.
+    /// Ends a batch of up to a few hundred commands. `applied` is the last entry of the batch,
+    /// which may be no command, such as a change of membership. Readers and proposers see the batch
+    /// only after this call.
     ///
     /// A state machine in memory needs nothing here. One that keeps its state on disk commits its
     /// transaction, together with `applied`, for [`saved`](StateMachine::saved). Readers wait
@@ -150,32 +163,35 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
         Ok(())
     }
 
-    /// Checkpoint: makes the state durable in place of a copy in a
-    /// [snapshot](StateMachine::snapshot), if the state machine keeps its state on a disk of its
-    /// own. The node then deletes the log up to here without calling `snapshot`. It takes a copy
-    /// only when another node needs one, or after a sync has returned an earlier position, such as zero.
+    /// Checkpoint: makes the state durable on the state machine's own disk, in place of a copy in a
+    /// [snapshot](StateMachine::snapshot). The node then deletes the log up to here without calling
+    /// `snapshot`. It still calls `snapshot` when another node needs a copy, or when a checkpoint
+    /// reports an earlier position than the node has applied, such as zero.
     ///
-    /// Return a function that makes everything durable that was applied up to now, and returns what
-    /// [`saved`](StateMachine::saved) returns after a crash. It runs on its own thread, while the
-    /// node applies further commands. If it fails other than with [`NoRoom`], the node stops.
+    /// Return `None` if the state is only in memory. Otherwise return a function that makes
+    /// everything durable that was applied up to now. That function returns the position that
+    /// [`saved`](StateMachine::saved) would return after a crash. It runs on its own thread, while
+    /// the node applies further commands. If it fails other than with [`NoRoom`], the node stops.
     ///
     /// Once a node has deleted a part of the log in this way, it needs the files of the state
-    /// machine to start, and no version without this function can use its directory.
+    /// machine to start. A release of your program that does not implement `sync` cannot use its
+    /// data directory.
     fn sync(&self) -> Option<SyncState> {
         None
     }
 
     /// The persisted applied position: the last entry that the state reflects when the node starts.
-    /// It is that of the last [batch](StateMachine::end_batch) on the disk, or zero if the state is
-    /// only in memory.
+    /// This is the position of the last [batch](StateMachine::end_batch) on the disk, or zero if
+    /// the state is only in memory.
     ///
-    /// A start restores a snapshot only if it is newer, and applies only later entries, so it takes
-    /// as long as the state machine needs to open its files. Delete them together with the data
-    /// directory of the node: they belong to its log.
+    /// A starting node restores a snapshot only if the snapshot is newer than this position, and
+    /// applies only later entries. So a start takes as long as the state machine needs to open its
+    /// files. Those files belong to the node's log: delete them together with its data directory.
     ///
-    /// No batch ends after a [restore](StateMachine::restore) until the next entry comes. Until
-    /// then this must be the position that the snapshot itself has stored, or zero, which makes the
-    /// next start restore it again; never the position from before the restore.
+    /// After a [restore](StateMachine::restore), the node calls `end_batch` only when the next
+    /// entry comes. Until then, never return the position from before the restore. Return the
+    /// position that you have stored in the snapshot, or zero, which makes the next start restore
+    /// the snapshot again.
     #[doc(alias = "last_applied")]
     fn saved(&self) -> LogPosition {
         LogPosition::ZERO
@@ -194,11 +210,12 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// [`saved_cluster`](StateMachine::saved_cluster). Positions alone cannot tell the files of two
     /// clusters apart: all logs begin with the same terms and indexes.
     ///
-    /// The node calls this between two batches if the files have no id, as soon as its own is
-    /// committed and in its log. Keep the id out of [snapshots](StateMachine::snapshot), because a
-    /// backup starts a cluster with another one. By default nothing is stored.
-    /// A restore may leave the stored id in place. `cluster.get()` is a `u128`, and
-    /// `DirectoryId::new` takes it back.
+    /// If the files have no id, the node calls this between two batches, as soon as the id of its
+    /// cluster is committed and in its log. By default nothing is stored. `cluster.get()` is the id
+    /// as a `u128`, and `DirectoryId::new` converts that back.
+    ///
+    /// Keep the id out of [snapshots](StateMachine::snapshot), because a cluster that starts from a
+    /// backup has another id. A restore may leave the stored id in place.
     ///
     /// # Errors
     /// If the id cannot be saved. The node then stops (`Fatal::State`), unless the error is
@@ -229,15 +246,17 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
 
     /// An empty state machine, if its [`restore`](StateMachine::restore) needs no files and no
     /// settings. The subcommands `backup verify` and `backup restore` load a backup into it, and so
-    /// refuse one with which this release could not start. A typed state machine has one.
+    /// refuse a backup with which this release could not start. A typed state machine implements
+    /// this.
     #[must_use]
     fn empty_in_memory() -> Option<Self> {
         None
     }
 
-    /// Only for a wrapper around another state machine: pass this on. A node calls it once, before it
-    /// applies an entry, and a typed state machine starts its tasks here. Otherwise they start with
-    /// the first snapshot or [`AppliedEntry`] that the wrapper passes on.
+    /// Implement this only in a wrapper around another state machine, and forward the call. A node
+    /// calls it once, before it applies an entry, and a typed state machine starts its background
+    /// tasks here. If a wrapper does not forward the call, those tasks start only with the first
+    /// snapshot or [`AppliedEntry`] that the wrapper forwards.
     fn on_node_start(&self, node: &NodeRef) {
         let _ = node;
     }

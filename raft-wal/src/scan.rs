@@ -1,4 +1,12 @@
-//! Reads one segment: its records, and where and why they end.
+//! Reads one segment of a single log: its records, and where and why they end.
+//!
+//! A segment is a file with a header, then batches of records, then zeros. Each batch also stores
+//! its *outcome*: the vote and the last entry after it. Two kinds of batch carry no data. A *sync
+//! marker* is empty. A *seal* closes the segment, and names its successor.
+//!
+//! The batches end cleanly, at damage, or at a *torn* write: one that a crash interrupted, and that
+//! was never acknowledged. Parameters named `directory` are the random id of the log's directory,
+//! which every header must repeat.
 
 use std::ops::RangeInclusive;
 
@@ -19,14 +27,16 @@ use crate::report::Damage;
 /// this range, so there is always a next number.
 const IDS: RangeInclusive<u64> = 1..=1 << 62;
 
-/// The suffix of quarantined files.
+/// The suffix of quarantined files: damaged files that stay for inspection.
 pub(crate) const BROKEN_SUFFIX: &str = ".broken";
 
 /// A file with the name of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentFile {
     pub(crate) name: String,
+    /// The index of the last entry before the segment, according to the name.
     base: u64,
+    /// The number of the segment, according to the name.
     pub(crate) id: u64,
 }
 
@@ -49,12 +59,14 @@ pub(crate) struct Scan {
     pub(crate) copy_damaged: bool,
     /// The batches up to the end or the damage, without seals and sync markers.
     pub(crate) batches: Vec<ScannedBatch>,
-    /// The end of its data, which the header of the successor must match.
+    /// Where the batches before the seal end, and the running checksum there. The header of the
+    /// successor must repeat both.
     pub(crate) link: SegmentLink,
     /// The successor that the seal names, even if the seal is after the damage.
     pub(crate) sealed_for: Option<u64>,
     /// Whether nothing was ever written after the header.
     pub(crate) untouched: bool,
+    /// The length of the torn write at the end, or 0.
     pub(crate) torn_bytes: u64,
     /// The damage, if any.
     pub(crate) fault: Option<Damage>,
@@ -86,17 +98,19 @@ pub(crate) fn segment_files(names: &[String]) -> Result<Vec<SegmentFile>, OpenEr
     Ok(files)
 }
 
-/// The names of segments that a newer one supersedes. The process that wrote it ended before their
-/// removal was durable.
+/// The names of segments that a newer one supersedes. The process that wrote the newer segment
+/// ended before the removal of these was durable.
 #[derive(Debug, Default)]
 pub(crate) struct SupersededSegments {
-    /// The newer segment has a copy of them.
+    /// Segments that can be removed: the newer segment has a copy of what is needed.
     pub(crate) copied: Vec<String>,
-    /// An operator has accepted the loss of what they hold, and no other node has it.
+    /// Segments to quarantine: an operator has accepted the loss of their entries, which no other
+    /// node has.
     pub(crate) given_up: Vec<String>,
 }
 
-/// Takes the replaced segments out of `files`.
+/// Takes the superseded segments out of `files`. A segment supersedes all from the `first_id` in
+/// its header up to itself, so this goes from the newest file to the oldest.
 pub(crate) fn take_superseded_segments(
     disk: &dyn Disk,
     directory: u128,
@@ -104,15 +118,19 @@ pub(crate) fn take_superseded_segments(
 ) -> Result<SupersededSegments, OpenError> {
     let mut replaced = SupersededSegments::default();
     let mut kept = Vec::new();
+    // The header of the file that was kept last.
     let mut newer: Option<SegmentHeader> = None;
     for file in files.drain(..).rev() {
         let read = NamedFile::read(disk, &file.name, HEADER_BYTES_LOOKED_AT);
         let header = read.as_ref().ok().and_then(|(bytes, _)| SegmentHeader::decode(bytes).ok());
         let header = header.map(|(header, _)| header);
         let header = header.filter(|h| (h.id, h.directory) == (file.id, directory));
+
         if let Some(newer) = &newer
             && file.id >= newer.first_id
         {
+            // A repair that loses entries raises the disk epoch. It also records the last lost
+            // entry, except on the only voter. An unreadable old header leaves the epoch unknown.
             let old_epoch = header.map(|header| header.repairs.disk_epoch);
             let may_have_lost_entries = old_epoch.is_none_or(|old| old < newer.repairs.disk_epoch);
             let is_given_up = may_have_lost_entries && newer.repairs.lost == LogPosition::ZERO;
@@ -120,7 +138,8 @@ pub(crate) fn take_superseded_segments(
             list.push(file.name);
             continue;
         }
-        read?; // Nothing needs a replaced file, so only here is that an error.
+
+        read?; // A failed read matters only for a file that is kept.
         // A damaged header replaces no segments here, and is reported later.
         newer = header;
         kept.push(file);
@@ -130,7 +149,7 @@ pub(crate) fn take_superseded_segments(
     Ok(replaced)
 }
 
-/// Longer than both copies of a header of 8,000 members.
+/// Enough for both copies of a header, even if it lists 8,000 members.
 const HEADER_BYTES_LOOKED_AT: u64 = 160 << 10;
 
 impl Scan {
@@ -157,7 +176,7 @@ impl Scan {
         file: SegmentFile,
         directory: u128,
     ) -> Result<Self, OpenError> {
-        // A longer file has no valid header.
+        // The limit cuts off no valid segment: a longer file cannot have a valid header.
         let length = NamedFile::read_into(content, disk, &file.name, SEGMENT_FILE_BYTES_MAX)?;
         let decoded = SegmentHeader::decode(content);
         let (header, intact) = match decoded {
@@ -167,6 +186,7 @@ impl Scan {
             }
             Err(HeaderError::Invalid(what)) => return Ok(Self::unreadable(file, length, what)),
         };
+
         let wrong = if header.directory != directory {
             Some("it belongs to another directory")
         } else if header.file_bytes != length {
@@ -179,6 +199,8 @@ impl Scan {
         if let Some(what) = wrong {
             return Ok(Self::unreadable(file, length, what));
         }
+
+        // The other fields start empty, as those of an unreadable segment do.
         Ok(Self {
             copy_damaged: !intact,
             link: SegmentLink {
@@ -201,6 +223,7 @@ impl Scan {
         self
     }
 
+    /// A segment without content, because its header is invalid for the reason `what`.
     fn unreadable(file: SegmentFile, bytes: u64, what: &str) -> Self {
         let fault = Damage { file: file.name.clone(), offset: 0, what: what.to_owned() };
         Self {
@@ -228,6 +251,7 @@ impl Scan {
         loop {
             let (offset, what) = match walker.next_batch() {
                 WalkStep::Batch(batch) => match self.add_batch(batch) {
+                    // This batch was the seal. The link ends before it.
                     Ok(()) if self.sealed_for.is_some() => continue,
                     Ok(()) => {
                         let (end, chain) = (walker.offset(), walker.chain_checksum());
@@ -246,6 +270,8 @@ impl Scan {
                 }
                 WalkStep::End(WalkEnd::Damaged { what }) => (walker.offset(), what),
             };
+
+            // The segment is damaged. Salvage what is still readable after the damage.
             self.surviving = walker.salvage_vote_and_last_entry();
             self.surviving_members = walker.salvage_membership();
             self.sealed_for = self.sealed_for.or_else(|| walker.salvage_next_segment_id());
@@ -254,13 +280,14 @@ impl Scan {
         }
     }
 
-    /// Takes a batch; returns whether it counts as data, which a seal does not.
+    /// Notes a data batch or a seal. The error is the offset of an invalid batch, and the reason.
     fn add_batch(&mut self, batch: WrittenBatch) -> Result<(), (u64, &'static str)> {
         let offset = batch.header.frame.offset;
         if self.sealed_for.is_some() {
             return Err((offset, "a batch stands behind the seal"));
         }
         match batch.records.as_slice() {
+            // A sync marker.
             [] => {}
             [(_, Record::Seal(next))] => self.sealed_for = Some(*next),
             records if records.iter().any(|(_, record)| record.is_seal()) => {
@@ -274,7 +301,7 @@ impl Scan {
         Ok(())
     }
 
-    /// The outcome of the last batch, or of the header.
+    /// The vote and the last entry after the last readable batch, or else those in the header.
     pub(crate) fn last_vote_and_entry(&self) -> EndState {
         match (self.batches.last(), &self.header) {
             (Some(batch), _) => batch.outcome,
@@ -301,12 +328,14 @@ impl Scan {
             return previous.fault.clone();
         }
         let Some(header) = &self.header else { return self.fault.clone() };
+
         let at_own_start =
             |what: String| Some(Damage { file: self.file.name.clone(), offset: 0, what });
         let at_previous_end = |what: String| {
             let (file, offset) = (previous.file.name.clone(), previous.link.end);
             Some(Damage { file, offset, what })
         };
+
         match header.previous {
             Some(link) if link == previous.link => {}
             Some(link) if link.id == previous.link.id => {
@@ -317,12 +346,15 @@ impl Scan {
             }
             _ => return at_own_start("the segment before it is missing".to_owned()),
         }
+
         // A seal requires its successor, and a successor with data requires a seal.
         match previous.sealed_for {
+            // The seal names this segment, or an older one that this segment supersedes.
             Some(next) if (header.first_id..=header.id).contains(&next) => None,
             Some(next) => {
                 at_own_start(format!("segment {next} should stand before it, and is missing"))
             }
+            // The process ended after it created this segment, and before it wrote the seal.
             None if is_last && self.untouched => None,
             None => at_previous_end("its seal is gone, and a later segment holds data".to_owned()),
         }

@@ -1,4 +1,8 @@
 //! The recovered log, which [`Log`](super::Log) resumes.
+//!
+//! It consists of sealed segments, which stay as they are, and a *tail*, which is written again as
+//! a new segment. After a failed sync, recovery may have read data of the tail that never reached
+//! the disk.
 
 use raft_core::GroupId;
 
@@ -11,7 +15,8 @@ use crate::state::LogState;
 pub(crate) struct RecoveredTail {
     /// The header of its segment, with the number of the segment that replaces it.
     pub(crate) header: SegmentHeader,
-    /// The batches after the header, without seals and sync markers.
+    /// The batches with votes or entries. Those that only seal the segment or mark a sync are left
+    /// out.
     pub(crate) batches: Vec<TailBatch>,
 }
 
@@ -27,8 +32,9 @@ pub(crate) struct TailBatch {
 pub(crate) struct SealedSegment {
     pub(crate) name: String,
     pub(crate) header: SegmentHeader,
-    /// Whether the log could begin with the base in its header. It could not if that was truncated
-    /// later, or if a snapshot replaced it.
+    /// Whether the log could begin with this segment, once older ones are removed. It could not if
+    /// the header's base (the last entry before the segment) was truncated later, or if a snapshot
+    /// replaced the log.
     pub(crate) is_beginning: bool,
 }
 
@@ -37,7 +43,7 @@ pub(crate) struct RecoveredLog {
     /// The state at the end of the log.
     pub(crate) state: LogState,
     pub(crate) tail: RecoveredTail,
-    /// Whether the log could begin with the tail.
+    /// The same as `SealedSegment::is_beginning`, for the tail.
     pub(crate) tail_is_beginning: bool,
     /// The segments before the tail, in order.
     pub(crate) sealed: Vec<SealedSegment>,

@@ -1,5 +1,11 @@
-//! Repair of corruption at rest: chooses the next file to scrub, handles the result, and rewrites a
-//! part of the log.
+//! Repair of corruption at rest, while the node runs.
+//!
+//! A *scrub* reads one snapshot or one *sealed* segment (a complete file of the log), and checks it
+//! for damage. This file chooses what to scrub, and decides what a damaged file requires. The node
+//! still has its entries in memory, so it repairs a segment by passing them to `Log::rewrite`.
+//!
+//! The *base* of a segment is the last entry before it. A segment is a *beginning* if its base was
+//! neither truncated nor replaced by a snapshot since, so that a log or a rewrite can start there.
 
 use std::sync::Arc;
 
@@ -19,6 +25,7 @@ impl Log {
     /// The next scrub, which checks old data for corruption: each sealed segment and each snapshot
     /// in turn. `None` if there are none.
     pub fn next_scrub(&mut self) -> Option<ScrubJob> {
+        // A snapshot that another reader has found damaged comes first, so that it gets reported.
         let target = match self.snapshots.next_unreported_damaged() {
             Some(snapshot) => ScrubTarget::Snapshot(snapshot),
             None => self.next_scrub_target()?,
@@ -27,6 +34,7 @@ impl Log {
         Some(ScrubJob { disk, directory, snapshots: self.snapshots.clone(), target })
     }
 
+    /// Advances the cursor, which cycles through the sealed segments and then the snapshots.
     fn next_scrub_target(&mut self) -> Option<ScrubTarget> {
         let held = self.snapshots.held();
         let files = self.sealed.len() + held.len();
@@ -35,8 +43,10 @@ impl Log {
         }
         let cursor = self.scrub_cursor % files;
         self.scrub_cursor = cursor + 1;
+
         Some(match self.sealed.get(cursor) {
             Some(SealedSegment { name, header, .. }) => {
+                // The header of the next segment says where the data of this one must end.
                 let next = self.sealed.get(cursor + 1).map_or(&self.header, |it| &it.header);
                 let link = next.previous?;
                 ScrubTarget::Segment { name: name.clone(), id: header.id, link }
@@ -63,15 +73,22 @@ impl Log {
             return Ok(Repair::None); // The segment has been dropped since.
         };
         tracing::error!(%damage, "a segment was damaged at rest");
+
         let base = self.state.base().position.index;
         if place < self.count_obsolete_segments(base) {
+            // The segment has only compacted entries, so removing it is the repair.
             return match self.with_poison_guard(|log| log.remove_snapshotted_segments(base)) {
                 Ok(true) => Ok(Repair::None),
+                // No intact snapshot covers those entries, so the node must take one.
                 Ok(false) => Ok(Repair::Snapshot),
+                // The segment stays, and a later scrub finds it again.
                 Err(error) if error.is_no_space() => Ok(Repair::None),
                 Err(error) => Err(error),
             };
         }
+
+        // The rewrite starts at the last beginning up to the damaged segment, but not before the
+        // base of the log.
         let beginning = self.sealed.iter().take(place + 1).rev().find(|it| it.is_beginning);
         let from = beginning.map_or(base, |it| it.header.base.position.index);
         Ok(Repair::Entries { after: from.max(base) })
@@ -91,9 +108,11 @@ impl Log {
             Ok(plan) => plan,
             Err(reason) => return refused(reason),
         };
+
         let index = tail.header.base.position.index;
         let replaces_all_segments = tail.header.previous.is_none();
         if replaces_all_segments {
+            // With all old segments gone, only a snapshot covers the entries up to `index`.
             let has_snapshot =
                 self.with_poison_guard(|log| log.snapshots.ensure_snapshot_durable(index))?;
             if !has_snapshot {
@@ -116,7 +135,10 @@ impl Log {
         let after = first.prev();
         let begins_there =
             |it: &SealedSegment| it.is_beginning && it.header.base.position.index == after;
+        // Entries that follow the base of the log replace all segments. Any others replace the
+        // segments from the beginning at which they start.
         let (kept, header) = if self.state.base().position.index == after {
+            // A header supersedes all segments from number `first_id` up to its own.
             let first_id = self.sealed.front().map_or(&self.header, |it| &it.header).first_id;
             let (base, hard_state) = (self.state.base().clone(), self.state.hard_state());
             let header = self.header.clone();
@@ -128,12 +150,14 @@ impl Log {
         // The new segment keeps the record of losses, even if the old one was written before them.
         let (id, repairs) = (self.segment.id + 1, self.state.data_loss_record());
         let header = SegmentHeader { id, repairs, ..header };
+
         let mut state = LogState::at_start_of(&header);
         let batches = self.split_into_batches(entries, &mut state, self.state.group());
         let batches = batches.map_err(|_| FOREIGN_ENTRIES)?;
         if total_batch_bytes(&batches) > SEGMENT_BYTES_MAX {
             return Err("more than a segment can be made to hold");
         }
+        // A replay of the new segment must arrive at the present state of the log.
         let ends_like_log = state.next_segment_base() == self.state.next_segment_base()
             && state.last_vote_and_entry() == self.state.last_vote_and_entry();
         if !ends_like_log {
@@ -142,6 +166,8 @@ impl Log {
         Ok((kept, RecoveredTail { header, batches }))
     }
 
+    /// Writes `tail` as the new current segment. Once that is durable, removes the old current
+    /// segment, and all sealed segments after the first `kept`.
     fn try_rewrite_segments(&mut self, kept: usize, tail: RecoveredTail) -> Result<(), WalError> {
         let number = self.next_temp_file_number();
         let (segment, header) =
@@ -150,6 +176,7 @@ impl Log {
         let before = std::mem::replace(&mut self.segment, segment);
         self.header = header;
         self.is_beginning = true;
+
         for SealedSegment { name, .. } in self.sealed.drain(kept..) {
             remove(self.disk.as_ref(), &name)?;
         }
@@ -157,8 +184,9 @@ impl Log {
         Ok(sync_directory(self.disk.as_ref())?)
     }
 
-    /// Splits entries into batches of the usual size, after `state`. Adds the vote if `state` lacks
-    /// it.
+    /// Splits entries into batches of the usual size, and applies them to `state`. The first batch
+    /// also gets the present vote if `state` lacks it. Fails if the entries do not continue
+    /// `state`.
     fn split_into_batches(
         &self,
         entries: &[Entry],
@@ -179,6 +207,7 @@ impl Log {
             }
         }
         batches.push(batch);
+
         let with_outcome = |records: Vec<(GroupId, Record)>| {
             for (group, record) in &records {
                 state.apply_record(*group, record)?;

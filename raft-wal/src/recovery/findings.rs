@@ -1,4 +1,8 @@
-//! What recovery reads: segments, how they fit together, and snapshots.
+//! What recovery reads: the segments (the files of the log), how they fit together, and the
+//! snapshots. `plan.rs` decides from these findings how to open the log.
+//!
+//! A *run* is a series of segments in which each continues the one before it. An undamaged log is a
+//! single run. Damage or a missing segment ends a run, and the next run begins after it.
 
 use std::ops::Range;
 
@@ -17,21 +21,23 @@ use crate::snapshots::{CheckedSnapshot, SNAPSHOTS_KEPT, SnapshotFiles};
 /// Everything that recovery read.
 pub(crate) struct DirectoryScan<'a> {
     pub(super) config: &'a WalConfig,
+    /// The content of each segment, the oldest first.
     pub(super) scans: Vec<Scan>,
-    /// Runs of consecutive segments, in the order of the scans; the last one ends with the last
-    /// scan.
+    /// The runs in order, as ranges of `scans`. The last run ends with the last segment.
     pub(super) runs: Vec<Range<usize>>,
     /// The damage that ends each run except the last.
     pub(super) breaks: Vec<Damage>,
-    /// The replay of each run, if it has a header.
+    /// The log that each run yields; `None` if the run does not begin with a readable header.
     pub(super) replays: Vec<Option<Replay>>,
     /// All snapshot files, the newest first.
     pub(super) checked_snapshots: Vec<CheckedSnapshot>,
-    /// Intact snapshots, the newest first.
+    /// The intact snapshots that are kept, the newest first.
     pub(super) snapshots: Vec<Snapshot>,
-    /// Whether the newest snapshot file is intact.
+    /// Whether the newest snapshot file is intact, or there is none.
     pub(super) is_newest_snapshot_intact: bool,
+    /// Files to remove.
     pub(super) obsolete: Vec<String>,
+    /// Files to quarantine: they are renamed, and stay for inspection.
     pub(super) broken: Vec<String>,
     /// Whether an earlier start was interrupted while it quarantined files.
     pub(super) quarantines_again: bool,
@@ -54,6 +60,9 @@ impl<'a> DirectoryScan<'a> {
         if files.is_empty() {
             return Ok(None);
         }
+
+        // A crash can leave segments beside the newer one that replaces them. They are no part of
+        // the log.
         let replaced = take_superseded_segments(disk, directory, &mut files)?;
         let mut report = RecoveryReport::default();
         let scans = scan_all(disk, files, directory)?;
@@ -62,6 +71,7 @@ impl<'a> DirectoryScan<'a> {
             report.bytes += scan.bytes;
             report.header_copies_damaged += u64::from(scan.copy_damaged);
         }
+
         let mut findings = DirectoryScan {
             config,
             scans,
@@ -71,6 +81,8 @@ impl<'a> DirectoryScan<'a> {
             checked_snapshots: Vec::new(),
             snapshots: Vec::new(),
             is_newest_snapshot_intact: true,
+            // The newer segment has a copy of some replaced segments. The others hold entries whose
+            // loss an operator has accepted, and an earlier start was about to quarantine them.
             obsolete: replaced.copied,
             quarantines_again: !replaced.given_up.is_empty(),
             broken: replaced.given_up,
@@ -81,8 +93,8 @@ impl<'a> DirectoryScan<'a> {
         Ok(Some(findings))
     }
 
-    /// The current segments, in the order of their numbers. Each goes as far as it is valid and
-    /// continues those before it.
+    /// The segments that are not replaced, in the order of their numbers. Each has its batches up
+    /// to the first damage or contradiction.
     pub(crate) fn segment_scans(&self) -> &[Scan] {
         &self.scans
     }
@@ -109,7 +121,8 @@ impl<'a> DirectoryScan<'a> {
         damages
     }
 
-    /// Checks all snapshots, from the newest on. Keeps two; the older ones are obsolete.
+    /// Checks all snapshots, from the newest on. Keeps the newest intact ones; the older ones are
+    /// obsolete.
     fn check_snapshots(
         &mut self,
         disk: &dyn Disk,
@@ -137,8 +150,8 @@ impl<'a> DirectoryScan<'a> {
         Ok(())
     }
 
-    /// Splits the segments into runs. If a batch contradicts the log before it, marks it as damaged
-    /// and starts again.
+    /// Splits the segments into runs, and replays them. A header or batch that contradicts the log
+    /// before it counts as damage. Damage ends a run, so the split is then repeated.
     fn find_consistent_segment_runs(&mut self) {
         loop {
             self.split_at_segment_gaps();
@@ -147,8 +160,10 @@ impl<'a> DirectoryScan<'a> {
             else {
                 return;
             };
+
             let scan = &mut self.scans[run_start + segment];
             match batch {
+                // The header is at fault, and with it the whole segment.
                 None => {
                     scan.mark_corrupt_at(0, what);
                     scan.header = None;
@@ -160,12 +175,17 @@ impl<'a> DirectoryScan<'a> {
                     scan.mark_corrupt_at(offset, what);
                 }
             }
+            // `surviving` is the vote and the last entry that were salvaged from the end of the
+            // segment. They are not trusted after a contradiction.
             scan.surviving = None;
         }
     }
 
-    /// Replays all runs, until a batch contradicts the log before it. Removes from each run the
-    /// segments that it cannot begin with.
+    /// Replays all runs. A run loses its first segment as long as a later record truncates the log
+    /// to before that segment.
+    ///
+    /// # Errors
+    /// The first contradiction, with the index in `scans` at which its run starts.
     fn replay_segment_runs(&mut self) -> Result<(), (usize, Contradiction)> {
         self.replays.clear();
         for run in &mut self.runs {
@@ -181,6 +201,7 @@ impl<'a> DirectoryScan<'a> {
         Ok(())
     }
 
+    /// Begins a new run at each segment that does not continue the one before it.
     fn split_at_segment_gaps(&mut self) {
         self.runs.clear();
         self.breaks.clear();

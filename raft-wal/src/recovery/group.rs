@@ -1,5 +1,11 @@
-//! Decides how a group of a shared log starts: from which snapshot, with which entries, and what it
-//! has lost. Its vote and its last entry are always known.
+//! Decides how one Raft group of a shared log starts: from which snapshot, with which entries, and
+//! what it has lost.
+//!
+//! A shared log stores the vote and the position of the last entry apart from the entries, so both
+//! are always known. Damage can only leave gaps among the entries, or destroy snapshots. The log is
+//! *whole* if the entries reach its end without a gap, from index 0 or from an intact snapshot.
+//! Otherwise the group starts *degraded*: with the entries before the gap, and a record of its
+//! loss.
 
 use std::ops::Range;
 
@@ -12,21 +18,26 @@ use crate::format::header::LossRecord;
 use crate::report::{Damage, RecoveryReport};
 use crate::snapshots::{CheckedSnapshot, SNAPSHOTS_KEPT, SnapshotFiles, snapshot_name};
 
-/// All about the log of a group, except its entries.
+/// Everything about the log of a group, except its entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogHead {
-    /// The random number that the snapshots of this log have too.
+    /// A random number that identifies this log. Its snapshots carry the same number.
     pub(crate) id: u128,
+    /// Whether the node joined an existing group, and was no initial member.
     pub(crate) joined: bool,
-    /// Whether no other node has its entries. Damage may hit the entry that says so.
+    /// Whether this node is the only voter, so that no other node is sure to have its entries. This
+    /// is stored here because damage may hit the entry with the membership.
     pub(crate) is_sole_voter: bool,
     pub(crate) hard_state: HardState,
+    /// What the log has lost in earlier repairs.
     pub(crate) repairs: LossRecord,
+    /// The last entry before the stored entries, and the members at that point.
     pub(crate) base: LogBase,
+    /// The last entry that was written, even if it is unreadable.
     pub(crate) last: LogPosition,
 }
 
-/// A log with the entries that are left of it, in order. After damage they have gaps.
+/// A log with its readable entries, in order. After damage they have gaps.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredLog {
     pub(crate) head: LogHead,
@@ -42,14 +53,17 @@ pub(crate) struct GroupPlan {
 /// The snapshot files of a group, by what becomes of them.
 #[derive(Default)]
 pub(crate) struct CheckedSnapshots {
-    /// The newest last.
+    /// The snapshots to keep, the newest last.
     pub(crate) held: Vec<Snapshot>,
+    /// Older snapshots, to be removed.
     pub(crate) obsolete: Vec<String>,
+    /// Damaged or rejected snapshots, to be quarantined.
     pub(crate) broken: Vec<String>,
     is_newest_damaged: bool,
 }
 
 impl CheckedSnapshots {
+    /// Checks the snapshot files of the log with this `id`, from the newest to the oldest.
     fn read(disk: &dyn Disk, names: &[String], id: u128) -> Result<Self, OpenError> {
         let mut files = SnapshotFiles::from_names(names);
         let mut this = Self::default();
@@ -80,6 +94,8 @@ impl StoredLog {
     ) -> Result<GroupPlan, OpenError> {
         let mut snapshots = CheckedSnapshots::read(disk, names, self.head.id)?;
         let LogHead { hard_state, mut repairs, last, joined, is_sole_voter, .. } = self.head;
+        // A vote is durable before any snapshot of its term. So a later term shows that a vote is
+        // lost.
         if let Some(later) =
             snapshots.held.iter().find(|it| it.base.position.term > hard_state.term)
         {
@@ -89,18 +105,24 @@ impl StoredLog {
             );
             return Err(OpenError::corrupt(&snapshot_name(later.base.position), 0, what));
         }
+
         let is_whole = self.choose_snapshot(&mut snapshots);
         let snapshot = snapshots.held.last().cloned();
         let (base, kept) = self.entries_for(snapshot.as_ref(), config);
+        // A gap that a snapshot covers loses nothing, but is still reported.
         let damage = (!is_whole || self.has_gap()).then(|| self.describe_damage(config));
         if !is_whole && let Some(Damage { file, offset, what }) = &damage {
             if is_sole_voter && !config.accept_data_loss {
                 return Err(OpenError::sole_voter_data_loss(file, *offset, what));
             }
+            // A new disk epoch tells leaders that earlier acknowledgements of this node are void.
             repairs.disk_epoch = DiskEpoch(repairs.disk_epoch.0.saturating_add(1));
-            // An only voter has no promises to other nodes, not even of earlier losses.
+            // Until its log reaches `lost` again, the node votes only for candidates whose log
+            // does. The only voter has promised nothing to other nodes, so it records no loss, and
+            // forgets earlier ones.
             repairs.lost = if is_sole_voter { LogPosition::ZERO } else { repairs.lost.max(last) };
         }
+
         let entries: Vec<Entry> = self.entries.drain(kept).collect();
         let report = RecoveryReport {
             entries: entries.len() as u64,
@@ -115,14 +137,16 @@ impl StoredLog {
         Ok(GroupPlan { restored, snapshots, report })
     }
 
-    /// Chooses the snapshot from which the group starts: the newest that replaces the log, or from which
-    /// the entries reach the log's end without a gap. Newer snapshots move to `snapshots.broken`, so the
-    /// choice is the last of `snapshots.held`. A log that is whole from index 1 needs no snapshot.
+    /// Chooses the snapshot from which the group starts: the newest one if it replaces the log, or
+    /// else the newest from which the entries reach the end without a gap. Newer snapshots move to
+    /// `snapshots.broken`, so the choice is the last of `snapshots.held`. A log that has all
+    /// entries from index 1 needs no snapshot.
     ///
     /// Returns false, and changes nothing, if there is no such choice: the group has lost entries.
     fn choose_snapshot(&self, snapshots: &mut CheckedSnapshots) -> bool {
         let LogHead { base, last, .. } = &self.head;
-        // It was installed to replace the log, whose other entries were never committed.
+        // A snapshot after the base that is not of an entry in the log was installed to replace the
+        // log. The entries that differ from it were never committed.
         let replaces_log = |snapshot: LogPosition| {
             let is_beyond_end = snapshot.index > last.index;
             let conflicts = self.term_at(snapshot.index).is_some_and(|term| term != snapshot.term);
@@ -134,19 +158,23 @@ impl StoredLog {
         {
             return true;
         }
+
         let chosen = snapshots.held.iter().rposition(|it| self.reaches_end(it.base.position));
         let first_rejected = match chosen {
             Some(place) => place + 1,
+            // The log is whole without a snapshot, and none of the snapshots fits it.
             None if base.position.index == LogIndex(0) && self.reaches_end(base.position) => 0,
             None => return false,
         };
-        // They are of another log. The next start might use them, when the evidence is gone.
+        // The newer snapshots do not belong to this log. If they stayed, a later start might use
+        // them, when the entries that contradict them are gone.
         let rejected = snapshots.held.drain(first_rejected..);
         snapshots.broken.extend(rejected.map(|it| snapshot_name(it.base.position)));
         true
     }
 
-    /// The base and the entries of the longest log that goes with this snapshot.
+    /// The base of the longest log without a gap that fits this snapshot, and the range of
+    /// `self.entries` that follows that base.
     fn entries_for(
         &self,
         snapshot: Option<&Snapshot>,
@@ -155,12 +183,15 @@ impl StoredLog {
         let base = &self.head.base;
         let from_base = self.consecutive_after(base.position).unwrap_or_default();
         let Some(snapshot) = snapshot else {
+            // Without a snapshot, entries are of use only if they begin at index 1.
             return match base.position.index {
                 LogIndex(0) => (base.clone(), from_base),
                 _ => (LogBase::initial(config.membership.clone()), 0..0),
             };
         };
+
         let start = snapshot.base.position;
+        // If there is no gap between the base and the snapshot, the entries between them stay too.
         if start == base.position
             || self.entries[from_base.clone()].iter().any(|it| it.position() == start)
         {
@@ -169,6 +200,7 @@ impl StoredLog {
         (snapshot.base.clone(), self.consecutive_after(start).unwrap_or_default())
     }
 
+    /// The term at this index, if the entry is readable, or is the base or the last entry.
     fn term_at(&self, index: LogIndex) -> Option<raft_core::Term> {
         if let Ok(place) = self.entries.binary_search_by_key(&index, |entry| entry.index) {
             return Some(self.entries[place].term);
@@ -177,13 +209,16 @@ impl StoredLog {
         ends.into_iter().find(|end| end.index == index).map(|end| end.term)
     }
 
-    /// The entries that follow this position without a gap, if it is certainly in the log.
+    /// The range of `self.entries` that follows `start` without a gap. `None` unless `start` is
+    /// certainly a position of this log.
     fn consecutive_after(&self, start: LogPosition) -> Option<Range<usize>> {
-        // If the entry itself is lost: whoever made the next one in its term has made it too.
+        // If the entry at `start` is unreadable, the next entry can vouch for it. If that has the
+        // term of `start`, one leader has created both.
         let term = self.term_at(start.index).or_else(|| self.term_at(start.index.next()));
         if term != Some(start.term) || start.index < self.head.base.position.index {
             return None;
         }
+
         let first = self.entries.partition_point(|it| it.index <= start.index);
         let consecutive = self.entries[first..]
             .iter()
@@ -192,6 +227,7 @@ impl StoredLog {
         Some(first..first + consecutive.count())
     }
 
+    /// Whether the entries lead from `start` to the last entry without a gap.
     fn reaches_end(&self, start: LogPosition) -> bool {
         let Some(following) = self.consecutive_after(start) else { return false };
         let end = self.entries[following].last().map_or(start, Entry::position);
@@ -202,7 +238,8 @@ impl StoredLog {
         !self.reaches_end(self.head.base.position)
     }
 
-    /// The log up to its first gap, with all after that as lost.
+    /// What the node has promised with this log: its vote, and the entries up to the first gap. All
+    /// later entries count as lost.
     pub(crate) fn into_promises(mut self) -> Restored {
         let LogHead { hard_state, repairs, last, .. } = self.head;
         let lost = if self.has_gap() { repairs.lost.max(last) } else { repairs.lost };

@@ -12,13 +12,13 @@ use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::scan::{Scan, SegmentFile};
 
-/// The length of a segment from which a second thread is worth starting.
+/// A second thread is worth starting if the first segment has at least this many bytes.
 const SECOND_THREAD_FROM: u64 = 1 << 20;
 
-/// Reads these segments.
+/// Reads these segments. `directory` is the id that their headers must have.
 ///
-/// The threads open the files one after the other, in order. So the operations on the disk do not
-/// depend on the scheduler.
+/// The threads read the files one after the other, in order, and only parse them in parallel. So
+/// the operations on the disk do not depend on the scheduler.
 ///
 /// # Errors
 /// The first error of [`Scan::read`], in the order of the segments.
@@ -31,6 +31,7 @@ pub(crate) fn scan_all(
         ScanQueue { disk, directory, files: Mutex::new(Ok(files.into_iter().enumerate())) };
     let mut buffer = Vec::new();
     let mut scans = Vec::from_iter(unread.scan_next(&mut buffer));
+
     let is_long = |(_, scan): &(usize, Scan)| scan.bytes >= SECOND_THREAD_FROM;
     let wants_second_thread = scans.first().is_some_and(is_long) && !raft_env::is_simulated();
     thread::scope(|scope| {
@@ -38,11 +39,12 @@ pub(crate) fn scan_all(
         let spawned =
             wants_second_thread.then(|| thread::Builder::new().spawn_scoped(scope, scan_rest));
         scans.append(&mut unread.scan_remaining(buffer));
-        // If the system starts no thread, this one has read everything.
+        // If the second thread could not start, the current thread has read everything.
         if let Some(Ok(second_thread)) = spawned {
             scans.append(&mut second_thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
         }
     });
+
     let left = unread.files.into_inner().unwrap_or_else(PoisonError::into_inner)?;
     debug_assert_eq!(left.len(), 0, "the threads end when nothing is left");
     scans.sort_unstable_by_key(|&(number, _)| number);
@@ -58,8 +60,11 @@ struct ScanQueue<'a> {
 }
 
 impl ScanQueue<'_> {
-    /// Reads the next segment, and returns it with its number.
+    /// Reads the next segment, and returns it with its position in the list of files. `None` if no
+    /// file is left, or if a read has failed.
     fn scan_next(&self, buffer: &mut Vec<u8>) -> Option<(usize, Scan)> {
+        // `read_header` reads the whole file into `buffer`, under the lock. The body is parsed
+        // after the lock is released.
         let (number, scan) = {
             let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
             let Ok(remaining) = &mut *files else { return None };

@@ -1,10 +1,17 @@
-//! Decides how to open a directory, before anything in it changes.
+//! Decides how to open the directory of a single log, before anything in it changes.
 //!
-//! The segments form *runs*, in which each continues the one before it without damage. If the last
-//! run reaches the end of the log, and also the beginning or a snapshot, the log is complete,
-//! whatever happened to earlier segments. Otherwise durable data is lost, and the node can only
-//! start *degraded*: with the vote, with the undamaged entries, and with a record of
+//! The log is a series of files, the *segments*. They form *runs*, in which each segment continues
+//! the one before it without damage. A *replay* is the log that the records of one run yield.
+//!
+//! If the last run reaches the end of the log, and also the beginning or a snapshot, the log is
+//! complete, whatever happened to earlier segments. Otherwise durable data is lost, and the node
+//! can only start *degraded*: with the vote, with the undamaged entries, and with a `LossRecord` of
 //! how far its log may have gone.
+//!
+//! Every plan has a *tail*: the last segment that is kept, which the start writes again as a new
+//! segment. After a failed sync, the system may return data that never reached the disk, so data
+//! that was only read is not trusted to be durable. Damaged files are *quarantined*: they are
+//! renamed, and stay for inspection.
 
 use std::ops::Range;
 
@@ -29,23 +36,26 @@ use crate::snapshots::{SnapshotFiles, is_snapshot, snapshot_name};
 
 /// The plan for opening a directory.
 pub(crate) struct RecoveryPlan {
+    /// The state for the Raft node.
     pub(crate) restored: Restored,
+    /// The segments that stay, and the tail.
     pub(crate) log: RecoveredLog,
     /// Intact snapshots, the newest last.
     pub(crate) held: Vec<Snapshot>,
-    /// A snapshot that replaces files that are about to be renamed or removed. Its name may not be
-    /// durable, after a failed sync of the directory.
+    /// A snapshot to write again before the files that it replaces are renamed or removed. Its file
+    /// name may not be durable, after a failed sync of the directory.
     pub(crate) snapshot_to_rewrite: Option<Snapshot>,
-    /// Files that may stay if the disk has no room to write that snapshot again; the next start
-    /// then decides the same. `None` if the log cannot be opened without it.
+    /// Files that stay if the disk has no room for `snapshot_to_rewrite`; the next start then
+    /// decides the same. `None` if the log cannot be opened without that rewrite.
     pub(crate) may_stay: Option<Vec<String>>,
     /// Obsolete files, to be removed.
     pub(crate) obsolete: Vec<String>,
     /// Damaged files, to be quarantined.
     pub(crate) broken: Vec<String>,
-    /// Whether files that an earlier start quarantined stay beside them.
+    /// Whether this start completes an interrupted quarantine. If so, the files that are
+    /// quarantined already stay.
     pub(crate) quarantines_again: bool,
-    /// The segment with the tail; one of the two lists above also contains it.
+    /// The name of the tail's old file. `obsolete` or `broken` also contains it.
     pub(crate) rewritten: Option<String>,
     pub(crate) report: RecoveryReport,
 }
@@ -72,12 +82,14 @@ pub(crate) fn plan_new_log(
     stored: &StoredIdentity,
     names: &[String],
 ) -> Result<RecoveryPlan, OpenError> {
-    // Snapshots exist only after the first segment.
+    // An established directory has had a segment, and so has one with snapshots.
     if stored.established || !SnapshotFiles::from_names(names).is_empty() {
         let what = "all segments are missing";
         return Err(OpenError::corrupt("the directory", 0, what));
     }
+
     let base = LogBase::initial(config.membership.clone());
+    // `salt` and `file_bytes` are set when the segment is written.
     let header = SegmentHeader {
         version: FORMAT_VERSION,
         salt: 0,
@@ -107,8 +119,9 @@ pub(crate) fn plan_new_log(
     })
 }
 
-/// Plans a new log in the place of a `blank` one. Its segment supersedes all earlier ones, because a
-/// removed segment can come back after a failed sync of the directory.
+/// Plans a new log in place of a `blank` one, which has no vote and no entry. The new segment takes
+/// the next number, and supersedes all segments from number 1 on. Removing those would not be
+/// enough: a removed segment can come back after a failed sync of the directory.
 pub(crate) fn plan_blank_log_again(
     config: &WalConfig,
     stored: &StoredIdentity,
@@ -131,10 +144,12 @@ impl DirectoryScan<'_> {
         let run = self.runs.last().cloned().unwrap_or_default();
         let end = self.last_vote_and_entry()?;
         self.check_snapshot_terms(end.hard_state)?;
+
         let is_end_intact = self.scans.last().is_some_and(|scan| scan.fault.is_none());
         if is_end_intact && let Some(Some(replay)) = self.replays.last() {
             match self.snapshot_coverage(replay) {
                 Coverage::Complete => {
+                    // The log needs no snapshot, and none of the snapshots fits it.
                     self.quarantine_snapshots(self.snapshots.len());
                     return self.plan_resume(run, None);
                 }
@@ -163,12 +178,15 @@ impl DirectoryScan<'_> {
             let what = format!("{what}; with it this node's last vote may be lost");
             OpenError::corrupt(file, *offset, what)
         };
+        // A segment is sealed only after its successor is durable, so a seal here means a missing
+        // segment.
         if let Some(next) = last.sealed_for {
             let what = format!("segment {next}, which follows it, is missing");
             let (file, offset) = (last.file.name.clone(), last.link.end);
             return Err(refusal(&Damage { file, offset, what }));
         }
         match &last.fault {
+            // The vote and the last entry may still be readable after the damage.
             Some(damage) => last.surviving.ok_or_else(|| refusal(damage)),
             None => Ok(last.last_vote_and_entry()),
         }
@@ -190,15 +208,16 @@ impl DirectoryScan<'_> {
         Err(OpenError::corrupt(&scan.file.name, 0, what))
     }
 
-    /// Finds what makes a log with an intact end complete.
+    /// Finds what covers the entries before this replay, which reaches the end of the log.
     fn snapshot_coverage(&self, replay: &Replay) -> Coverage {
         let base = replay.base.position.index;
         for (n, snapshot) in self.snapshots.iter().enumerate() {
             if replay.contains(snapshot.base.position) {
                 return Coverage::AfterSnapshot(n);
             }
-            // The snapshot was installed to replace the log, or taken before the log was durable.
-            // The other entries of the log were never committed.
+            // The newest snapshot is after the base, but not of an entry in the log. So it was
+            // installed to replace the log, or taken before the log was durable. The entries that
+            // differ from it were never committed.
             if n == 0 && self.is_newest_snapshot_intact && snapshot.index() > base {
                 return Coverage::SnapshotOnly;
             }
@@ -206,8 +225,9 @@ impl DirectoryScan<'_> {
         if base == LogIndex(0) { Coverage::Complete } else { Coverage::Gap }
     }
 
-    /// Plans to quarantine the newest snapshots, which are intact but do not belong to this log.
-    /// Otherwise the next start might use them, because the evidence against them is gone by then.
+    /// Plans to quarantine the `count` newest snapshots, which are intact but do not belong to this
+    /// log. If they stayed, a later start might use them, when the entries that contradict them are
+    /// gone.
     fn quarantine_snapshots(&mut self, count: usize) {
         for snapshot in self.snapshots.drain(..count) {
             self.report.snapshots_damaged += 1;
@@ -245,6 +265,7 @@ impl DirectoryScan<'_> {
             entries: Vec::new(),
             snapshot: Some(snapshot),
         };
+        // No segment is kept.
         self.mark_for_removal(&(0..0), None);
         RecoveryPlan {
             restored,
@@ -260,7 +281,8 @@ impl DirectoryScan<'_> {
         }
     }
 
-    /// The header of a segment that replaces all existing ones.
+    /// The header of a segment that replaces all existing ones. `salt` and `file_bytes` are set
+    /// when the segment is written.
     fn replacement_segment_header(
         &self,
         base: LogBase,
@@ -283,19 +305,20 @@ impl DirectoryScan<'_> {
     }
 
     fn next_segment_id(&self) -> u64 {
-        // Numbers start at 1 and grow by one: the end is never reached.
+        // Numbers start at 1 and grow by one, so the addition never saturates.
         self.scans.last().map_or(1, |scan| scan.file.id.saturating_add(1))
     }
 
-    /// Marks segments outside of `kept` for removal. Damaged ones are quarantined instead, and so
-    /// are intact ones with lost entries that no other node has. The `rewritten` segment loses
-    /// nothing.
+    /// Marks the segments outside of `kept` for removal, or for quarantine if they are damaged or
+    /// may have the only copy of lost entries. `rewritten` is the tail, whose entries are not lost.
+    /// Both parameters are indexes into `scans`.
     fn mark_for_removal(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
         let loses_only_copy = self.report.degraded && self.is_sole_voter();
         for (n, scan) in self.scans.iter().enumerate() {
             if kept.contains(&n) {
                 continue;
             }
+            // An `untouched` segment has nothing but its header.
             let may_have_only_copy = loses_only_copy && rewritten != Some(n) && !scan.untouched;
             let quarantines = scan.fault.is_some() || may_have_only_copy;
             let list = if quarantines { &mut self.broken } else { &mut self.obsolete };
@@ -303,12 +326,14 @@ impl DirectoryScan<'_> {
         }
     }
 
-    /// Plans a repair, because durable data is lost. If other nodes have it, this one starts
-    /// degraded, with the undamaged entries.
+    /// Plans the repair of a log that is not complete, or whose last segment is damaged. `end` is
+    /// the vote and the last entry that the undamaged log had. If entries are lost, the node starts
+    /// degraded. The only voter does so only if an operator accepts the loss.
     fn plan_after_corruption(mut self, end: EndState) -> Result<RecoveryPlan, OpenError> {
         let snapshot = self.snapshots.first().cloned();
         let prefix = self.take_last_usable_run(snapshot.as_ref());
         let damage = self.corruption_after_prefix(prefix.as_ref().map(|(run, _)| run));
+
         let before = self.last_segment_header().map_or_default(|header| header.repairs);
         let last_kept = match (&prefix, &snapshot) {
             (Some((_, replay)), _) => Some(replay.state.last_position()),
@@ -325,12 +350,16 @@ impl DirectoryScan<'_> {
                     damage.what,
                 ));
             }
+            // A new disk epoch tells leaders that earlier acknowledgements of this node are void.
             repairs.disk_epoch = DiskEpoch(before.disk_epoch.0.saturating_add(1));
-            // An only voter has no promises to other nodes, not even of earlier losses.
+            // Until its log reaches `lost` again, the node votes only for candidates whose log
+            // does. The only voter has promised nothing to other nodes, so it records no loss, and
+            // forgets earlier ones.
             repairs.lost = if sole { LogPosition::ZERO } else { before.lost.max(end.last) };
         }
         self.report.degraded = !nothing_lost;
         self.report.damage = Some(damage);
+
         let group = self.config.group;
         Ok(match (prefix, snapshot) {
             (Some((run, replay)), snapshot) => {
@@ -340,6 +369,8 @@ impl DirectoryScan<'_> {
                 self.plan_from_snapshot(snapshot, end.hard_state, repairs, group)
             }
             (None, None) => {
+                // Only the vote is left. A placeholder for a snapshot at index 0 yields an empty
+                // log.
                 let base = LogBase::initial(self.config.membership.clone());
                 let nothing = Snapshot { base, length: 0, digest: 0 };
                 let mut plan = self.plan_from_snapshot(nothing, end.hard_state, repairs, group);
@@ -349,7 +380,8 @@ impl DirectoryScan<'_> {
         })
     }
 
-    /// Finds the last run that continues this snapshot, or without one begins at index 0.
+    /// Finds the last run that contains the position of this snapshot, or without a snapshot the
+    /// last that begins at index 0. That run is the prefix of the log that can be kept.
     fn take_last_usable_run(
         &mut self,
         snapshot: Option<&Snapshot>,
@@ -368,7 +400,8 @@ impl DirectoryScan<'_> {
         None
     }
 
-    /// The damage at the end of the kept entries, for the error message.
+    /// The damage at the end of the kept run `prefix`, or the last damage if no run is kept. It
+    /// goes into the report or the error message.
     fn corruption_after_prefix(&self, prefix: Option<&Range<usize>>) -> Damage {
         let kept_run = prefix.and_then(|prefix| self.runs.iter().position(|run| run == prefix));
         let between_runs = match kept_run {
@@ -393,7 +426,8 @@ impl DirectoryScan<'_> {
         self.scans.last().and_then(|scan| scan.header.as_ref())
     }
 
-    /// Whether no other node could have the entries that are lost here.
+    /// Whether this node is the only voter, by the latest membership that is readable in the last
+    /// segment. No other node is then sure to have the entries that are lost here.
     fn is_sole_voter(&self) -> bool {
         let mut membership = match self.last_segment_header() {
             Some(header) => header.base.membership.clone(),
@@ -409,16 +443,18 @@ impl DirectoryScan<'_> {
         is_sole_voter(&after_damage.unwrap_or(membership), self.config)
     }
 
-    /// Whether a run depends on the newest snapshot alone, once this opening has renamed or removed
-    /// other files. If no such file goes, an earlier start has made the snapshot durable.
+    /// Whether the entries before this run will exist only in the snapshot, because this start
+    /// renames or removes older segments or other snapshots. If it drops no such file, an earlier
+    /// start has made the snapshot durable.
     fn relies_on_snapshot(&self, run: &Range<usize>, replay: &Replay) -> bool {
         let drops_segments = self.scans[..run.start].iter().any(|scan| !scan.untouched);
         let drops_snapshots = self.checked_snapshots.len() > self.snapshots.len();
         replay.base.position.index > LogIndex(0) && (drops_segments || drops_snapshots)
     }
 
-    /// Plans to keep a run, and to write its last segment again. After damage, this also records
-    /// the vote at the end of the log.
+    /// Plans to keep a run, and to write its tail again. `repaired` is `None` for a complete log.
+    /// After damage, it has the vote and the last entry that the undamaged log had, and the new
+    /// record of losses.
     fn plan_keeping_segments(
         mut self,
         run: Range<usize>,
@@ -432,23 +468,29 @@ impl DirectoryScan<'_> {
         replay
             .drop_compacted_entries(snapshot_index)
             .map_err(|what| OpenError::corrupt("the log", 0, what))?;
-        // The last segment is empty if the process ended during a roll. The seal before it may not
-        // be durable, so the tail is the segment before.
+
+        // The last segment is empty if the process ended just as it began that segment. The seal
+        // that closes the segment before may then not be durable, so that segment is the tail.
         let is_last_empty = self.scans[run.end - 1].untouched;
         let tail_at = if is_last_empty && run.len() > 1 { run.end - 2 } else { run.end - 1 };
+        // If a snapshot replaced the log within the run, the segments before that point are
+        // obsolete.
         let first_kept = tail_at.min(run.start + replay.reset_in.unwrap_or(0));
         self.mark_for_removal(&(first_kept..tail_at), Some(tail_at));
         let fallback_files = self.fallback_files(&run);
+
         let mut state = replay.state.clone();
         let tail_name = self.scans[tail_at].file.name.clone();
         let mut tail = self.take_tail(tail_at);
-        // Not the repairs in the tail's own header: there may be later ones.
+        // The tail's own header may be out of date: a later header can have a newer record of
+        // losses.
         let repairs = match repaired {
             Some((_, repairs)) => repairs,
             None => state.data_loss_record(),
         };
         tail.header.repairs = repairs;
         state.set_data_loss_record(repairs);
+        // The kept entries may end before the last vote. That vote must survive, so it is appended.
         if let Some((end, _)) = repaired
             && state.hard_state() != end.hard_state
         {
@@ -460,7 +502,10 @@ impl DirectoryScan<'_> {
             let records = vec![(group, record)];
             tail.batches.push(TailBatch { outcome: state.last_vote_and_entry(), records });
         }
+
         let hard_state = state.hard_state();
+        // A segment is a *beginning* if the log could start with it, once older segments are
+        // removed.
         let beginnings = &replay.beginnings;
         let is_beginning = |scan: usize| beginnings.get(scan - run.start) == Some(&true);
         let tail_is_beginning = is_beginning(tail_at);
@@ -469,6 +514,7 @@ impl DirectoryScan<'_> {
             Some(SealedSegment { name, header, is_beginning: is_beginning(n) })
         });
         let sealed: Vec<_> = sealed.collect();
+
         let Replay { base, entries, .. } = replay;
         let LossRecord { disk_epoch, lost } = repairs;
         Ok(RecoveryPlan {
@@ -485,6 +531,8 @@ impl DirectoryScan<'_> {
         })
     }
 
+    /// The files that could stand in for the snapshot: the segments before the run, and the
+    /// snapshots that are marked for removal or quarantine.
     fn fallback_files(&self, run: &Range<usize>) -> Vec<String> {
         let segments = self.scans[..run.start].iter().map(|scan| scan.file.name.clone());
         let files = self.obsolete.iter().chain(&self.broken);
@@ -492,6 +540,8 @@ impl DirectoryScan<'_> {
         segments.chain(snapshots).collect()
     }
 
+    /// Takes the batches of the segment `scans[tail_at]`, with the header of the new segment for
+    /// them.
     fn take_tail(&mut self, tail_at: usize) -> RecoveredTail {
         let id = self.next_segment_id();
         let scan = &mut self.scans[tail_at];
@@ -506,15 +556,15 @@ impl DirectoryScan<'_> {
     }
 }
 
-/// The proof that a log with an intact end is complete.
+/// What covers the beginning of a log whose end is intact.
 enum Coverage {
-    /// The log itself, which has its beginning.
+    /// The log has all entries from index 1.
     Complete,
-    /// The snapshot with this number, which is of an entry in the log.
+    /// The snapshot at this index of `snapshots` ends at an entry of the log, or at its base.
     AfterSnapshot(usize),
-    /// The newest snapshot, which replaces the log.
+    /// The newest snapshot replaces the log.
     SnapshotOnly,
-    /// Nothing: entries before the log are missing.
+    /// Entries before the log are missing.
     Gap,
 }
 

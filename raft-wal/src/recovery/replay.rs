@@ -1,4 +1,8 @@
-//! Replays the records of consecutive segments into a log.
+//! Replays the records of a *run* of consecutive segments into a log.
+//!
+//! The header of each segment has a *base*: the last entry before the segment. So a log can begin
+//! with any segment, unless a later record truncates that base away, or replaces the whole log by a
+//! snapshot (`Record::Reset`).
 
 use raft_core::{Entry, GroupId, LogBase, LogIndex, LogPosition};
 
@@ -8,17 +12,18 @@ use crate::state::LogState;
 
 /// The log from a run of segments.
 pub(crate) struct Replay {
+    /// The vote, the last entry and the members after the replayed records.
     pub(crate) state: LogState,
     /// The base of `entries`.
     pub(crate) base: LogBase,
     pub(crate) entries: Vec<Entry>,
-    /// The segment in which a snapshot replaced the log, counted from the first. Those before it
-    /// are obsolete.
+    /// The last segment in which a snapshot replaced the log, as an index into the run. The
+    /// segments before it are obsolete.
     pub(crate) reset_in: Option<usize>,
     /// For each segment, whether the log could begin there: the base in its header was not
     /// truncated later, and no snapshot replaced it.
     pub(crate) beginnings: Vec<bool>,
-    /// The base up to which the log was no longer needed.
+    /// The furthest compaction that the records name. `entries` still has the entries up to there.
     compacted: Option<LogBase>,
 }
 
@@ -41,7 +46,7 @@ pub(crate) struct Contradiction {
 }
 
 impl Replay {
-    /// Replays consecutive segments; `None` if none has a header.
+    /// Replays consecutive segments; `None` if the run does not begin with a readable header.
     pub(crate) fn from_segments(run: &[Scan]) -> Result<Option<Self>, InvalidLog> {
         let Some(first) = run.first().and_then(|scan| scan.header.as_ref()) else {
             return Ok(None);
@@ -56,15 +61,17 @@ impl Replay {
         };
         let has_predecessor = first.previous.is_some();
         let first_base = first.base.position.index;
+
         for (segment, scan) in run.iter().enumerate() {
             let Some(header) = &scan.header else { break };
-            // The first header always continues its own state.
+            // This cannot fail for the first header, from which the state was made.
             if !replay.state.apply_segment_header(header) {
                 let what = "its header contradicts the segments before it".to_owned();
                 let found = Contradiction { segment, batch: None, what };
                 return Err(InvalidLog::Contradiction(found));
             }
             replay.beginnings.push(true);
+
             for (batch, scanned) in scan.batches.iter().enumerate() {
                 for (group, record) in &scanned.records {
                     match record {
@@ -77,6 +84,7 @@ impl Replay {
                             if has_predecessor && cuts_before_run {
                                 return Err(InvalidLog::NoBeginning);
                             }
+                            // The log cannot begin at a base that this truncation removes.
                             for (beginning, scan) in replay.beginnings.iter_mut().zip(run) {
                                 let base = scan.header.as_ref().map(|it| it.base.position.index);
                                 if base.is_some_and(|base| base >= *from) {
@@ -95,6 +103,8 @@ impl Replay {
                         })
                     })?;
                 }
+
+                // Each batch also stores its outcome: the vote and the last entry after it.
                 if replay.state.last_vote_and_entry() != scanned.outcome {
                     let what = "a batch leaves something else behind than it says".to_owned();
                     let found = Contradiction { segment, batch: Some(batch), what };
@@ -105,6 +115,7 @@ impl Replay {
         Ok(Some(replay))
     }
 
+    /// Applies one record. The error says how the record contradicts the log.
     fn apply_record(&mut self, group: GroupId, record: &Record) -> Result<(), String> {
         if let Record::Compacted(base) = record {
             return self.record_compaction(group, base);
@@ -124,6 +135,7 @@ impl Replay {
                 self.entries.clear();
                 self.compacted = None;
             }
+            // These do not change the entries.
             Record::Compacted(_) | Record::HardState(_) | Record::Seal(_) => {}
         }
         Ok(())
@@ -158,7 +170,8 @@ impl Replay {
         self.entries.get(slot).map(Entry::position)
     }
 
-    /// Drops the compacted entries, if the snapshot up to this index replaces them.
+    /// Drops the entries up to the recorded compaction, if the snapshot that ends at index
+    /// `snapshot` covers them all. Otherwise all entries stay.
     pub(crate) fn drop_compacted_entries(&mut self, snapshot: LogIndex) -> Result<(), String> {
         let Some(compacted) = self.compacted.take_if(|it| it.position.index <= snapshot) else {
             return Ok(());

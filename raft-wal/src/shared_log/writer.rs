@@ -1,5 +1,18 @@
-//! The writer: it applies the tasks of all groups in memory, makes them durable with one sync, and only
-//! then answers. A job that finds no room waits, and with it only the later jobs of its group.
+//! The writer of a shared log. It applies the tasks of all Raft groups in memory, makes them
+//! durable as one batch with one sync, and only then answers.
+//!
+//! A *job* is a task that a group submits through its `Wal`, such as a write. A change must first
+//! be *admitted*, which reserves room for it on the disk. A job that finds no room waits. Its group
+//! is then *stalled*: the later jobs of that group wait too, and other groups go on. Changes with
+//! `Priority::Vote` may also use a reserve, which commands leave free.
+//!
+//! A batch has a *row* for each group that it changes, and stores each row twice. The *details* of
+//! a row are what changes rarely, such as the base of the log.
+//!
+//! Entries leave a log in a compaction, which a durable snapshot must cover. A *trim* is a
+//! compaction that the size budget of all logs has asked for. A *purge* is one that must also erase
+//! the entries from the disk. The *cleaner* frees a segment (a file of the log) by writing its
+//! needed entries again.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,10 +44,11 @@ use crate::report::Damage;
 use crate::shared_disk::tombstone::Tombstone;
 use crate::wal::{Completion, OnRewritten, WriterJob};
 
-/// The room that a row is given for its details. If they are longer, they take some of the reserve.
+/// The room that is admitted for both copies of a row's details. Longer details take some of the
+/// reserve.
 const DETAILS_BYTES: u64 = 2 * 512;
 
-/// The snapshots of a group are looked for in one of so many checks: twice a minute.
+/// One in so many file checks looks for the snapshots of a given group: twice a minute.
 const SNAPSHOT_CHECK_PERIOD: u64 = 60;
 
 /// An upper bound on the bytes that a write adds to a batch.
@@ -43,6 +57,7 @@ pub(super) fn write_bytes(write: &Write) -> u64 {
     2 * ROW_BYTES + Log::write_encoded_len(write) + if has_details { DETAILS_BYTES } else { 0 }
 }
 
+/// A write that may wait for room, as commands do, must leave the reserve free.
 const fn priority(may_wait: bool) -> Priority {
     if may_wait { Priority::Command } else { Priority::Vote }
 }
@@ -55,7 +70,9 @@ fn no_snapshot() -> WalError {
 #[derive(Default)]
 struct Answers {
     writes: Vec<(Arc<OpenGroup>, Write)>,
+    /// The callers that close or replace the log of a group.
     replies: Vec<TaskReply>,
+    /// After the sync these go to the cleaner, which answers once the old segments are gone.
     purges: Vec<OnRewritten>,
 }
 
@@ -63,19 +80,24 @@ pub(super) struct SharedWriter {
     shared: Arc<SharedLogState>,
     files: SegmentFiles,
     cleaner: Cleaner,
+    /// Copies and removes snapshots on another thread.
     snapshot_work: SnapshotWork,
     node: NodeId,
     budget: Budget,
     batch_bytes: u64,
     sync_marker_after: Duration,
     answers: Answers,
-    /// The jobs that have found no room, and their groups.
+    /// The jobs that wait for room. Each pass of the loop tries them again.
     waiting: Vec<WriterTask>,
+    /// The groups of the waiting jobs.
     stalled: BTreeSet<GroupId>,
-    /// Whether the cleaner can go on at once.
+    /// Whether the cleaner has work and room for it, so that the writer must not sleep.
     is_cleaning: bool,
+    /// When to write a sync marker: an empty batch that proves the batch before it durable.
     sync_marker_due: Option<Instant>,
+    /// When to check next that no file is missing.
     check_due: Instant,
+    /// The number of those checks so far.
     checks: u64,
 }
 
@@ -87,6 +109,7 @@ impl SharedWriter {
         budget: u64,
         pool: &Pool,
     ) -> Self {
+        // Show the groups how much room there is. No job waits for room yet.
         files.publish(false);
         let mut cleaner = Cleaner::default();
         cleaner.on_change(&files);
@@ -109,7 +132,8 @@ impl SharedWriter {
         }
     }
 
-    /// Runs until the queue is closed, or the disk fails. That ends all groups at once, idle ones too.
+    /// Runs until the queue is closed, or the disk fails. Either ends all groups at once, idle ones
+    /// too.
     pub(super) fn run(mut self) -> Result<(), WalError> {
         // A panic is a bug, but the waiting callers must still learn of it.
         let end = catch_unwind(AssertUnwindSafe(|| self.write_until_closed()));
@@ -120,6 +144,7 @@ impl SharedWriter {
             tracing::error!(%error, "the log failed");
             self.shared.directory.poison(error);
         }
+
         let mut queue = self.shared.queue();
         queue.is_closed = true;
         let unanswered = std::mem::take(&mut queue.tasks);
@@ -130,6 +155,7 @@ impl SharedWriter {
                 _ => self.shared.failure(),
             }));
         }
+        // Dropping a task releases the caller that waits for it. By then every group has ended.
         drop(unanswered);
         self.files.stop();
         self.snapshot_work.stop();
@@ -150,7 +176,10 @@ impl SharedWriter {
             let is_closed = queue.is_closed;
             drop(queue);
             self.shared.directory.check_not_failed().map_err(|_| self.shared.failure())?;
+
+            // The waiting jobs run before the new tasks, and stall their groups again if they must.
             let stalled_before = std::mem::take(&mut self.stalled);
+            // Any task but a finished preallocation may change what the cleaner can free.
             if new.iter().any(|it| !matches!(it, WriterTask::PreallocatedSegment(_))) {
                 self.cleaner.on_change(&self.files);
             }
@@ -165,12 +194,16 @@ impl SharedWriter {
                     lock(&group.stats).waits_for_space += 1;
                 }
             }
+
+            // The cleaner adds some entries of old segments to the same batch.
             let has_room =
                 self.cleaner.relocate(&self.shared, &mut self.files, self.batch_bytes)?;
             self.commit()?;
             if is_closed {
+                // The log ends with a sync marker, if there is room for one.
                 return ignore_no_space(self.files.mark());
             }
+
             self.maintain()?;
             self.is_cleaning = has_room && self.cleaner.plan(&self.shared, &mut self.files)?;
         }
@@ -184,6 +217,7 @@ impl SharedWriter {
                     self.waiting.push(WriterTask::Job(group, job));
                 }
             }
+            // The entries are gone already, so only the budget needs to know.
             WriterTask::Trim(group, base)
                 if !self.shared.has_entries_up_to(group.id, base.index) =>
             {
@@ -197,17 +231,21 @@ impl SharedWriter {
                 };
                 self.begin_compaction(&group, trim)?;
             }
+            // The snapshot work that this compaction waited for is done.
             WriterTask::Prepared(id, group, compaction) => {
                 if let Some(group) = self.shared.if_open(id, &group) {
                     self.finish_compaction(&group, compaction)?;
                 }
             }
+            // Closing does not wait for room: the waiting jobs are dropped, and the caller gets an
+            // error.
             WriterTask::Close(id, reply) if self.stalled.contains(&id) => {
                 self.waiting
                     .retain(|task| !matches!(task, WriterTask::Job(group, _) if group.id == id));
                 self.stalled.remove(&id);
                 self.commit()?;
-                let _ = reply.send(Err(no_room())); // The caller waits, unless its process has ended.
+                // The send fails only if the process of the caller has ended.
+                let _ = reply.send(Err(no_room()));
             }
             WriterTask::Close(_, reply) => self.answers.replies.push(reply),
             WriterTask::Replace(id, content, reply) => {
@@ -226,7 +264,8 @@ impl SharedWriter {
         Ok(())
     }
 
-    /// Returns the job if it must wait. Compactions make room, so they never do.
+    /// Runs a job, or returns it if it must wait for room. A compaction makes room, so it never
+    /// waits.
     fn try_job(
         &mut self,
         group: &Arc<OpenGroup>,
@@ -235,7 +274,8 @@ impl SharedWriter {
         match job {
             _ if group.has_ended() => {}
             WriterJob::Compact(base) => {
-                // The older snapshot takes the place of a damaged newer one only with the entries since.
+                // Keep the entries since the previous snapshot. With them, that snapshot can stand
+                // in if the newest one is damaged.
                 let through = base.position.index.min(group.snapshots.previous_snapshot_index());
                 let compaction = CompactionTask {
                     known: base.position,
@@ -245,6 +285,7 @@ impl SharedWriter {
                 self.begin_compaction(group, compaction)?;
             }
             WriterJob::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
+            // A shared log has these entries in memory. It only needs to know where they begin.
             WriterJob::Rewrite(entries, then) => {
                 self.purge(group, entries.first().map(|it| it.index), then)?;
             }
@@ -267,13 +308,16 @@ impl SharedWriter {
         Ok(None)
     }
 
+    /// Adds a write to the next batch, or returns it if it must wait for room.
     fn try_write(
         &mut self,
         group: &Arc<OpenGroup>,
         write: Write,
     ) -> Result<Option<Write>, WalError> {
         if let Some(snapshot) = write.snapshot() {
-            // A start refuses a snapshot of a later term than the vote, and takes any other for the log.
+            // The snapshot gets its file name before the batch is written, and a start after a
+            // crash takes it for the log. But a start refuses a snapshot of a later term than the
+            // vote, so the vote must be durable first.
             let is_vote_durable = self.try_vote(group, write.hard_state())?;
             if !is_vote_durable || !self.files.admit(write_bytes(&write), Priority::Command)? {
                 return Ok(Some(write));
@@ -293,6 +337,7 @@ impl SharedWriter {
                 return Ok(Some(write));
             }
         }
+
         let is_applied = self.apply_in_memory(group, &write);
         if is_applied {
             self.answers.writes.push((Arc::clone(group), write));
@@ -300,7 +345,8 @@ impl SharedWriter {
         Ok(None)
     }
 
-    /// Makes a vote durable with all before it, and writes it only once however often its write is tried.
+    /// Makes the vote durable, together with all earlier changes. Returns false if the vote found
+    /// no room, or was refused. A vote that an earlier attempt has stored is not written again.
     fn try_vote(&mut self, group: &OpenGroup, vote: Option<HardState>) -> Result<bool, WalError> {
         let stored = self
             .shared
@@ -316,7 +362,8 @@ impl SharedWriter {
         Ok(is_applied)
     }
 
-    /// A write that does not continue its log ends only its group.
+    /// Applies a write to the log of its group, and returns whether it was accepted. A write that
+    /// does not continue the log ends that group, and no other.
     fn apply_in_memory(&self, open: &OpenGroup, write: &Write) -> bool {
         let at = (self.node, self.files.segments.current.next_batch());
         let outcome =
@@ -328,15 +375,20 @@ impl SharedWriter {
         true
     }
 
-    /// Later writes of the group may overtake a compaction, because it drops only committed entries.
+    /// Compacts at once, or first has the snapshots prepared on another thread. Later writes of the
+    /// group may then overtake the compaction, which is safe because it drops only committed
+    /// entries.
     fn begin_compaction(
         &mut self,
         open: &Arc<OpenGroup>,
         compaction: CompactionTask,
     ) -> Result<(), WalError> {
+        // A snapshot from before the last start may not be durable. It is copied before entries are
+        // dropped for it.
         let needs_copy = self.shared.has_entries_up_to(open.id, compaction.through)
             && open.snapshots.needs_rewrite(compaction.through);
-        // An obsolete snapshot, or a copy in progress, may have the secret that a purge is to erase.
+        // An obsolete snapshot may hold the data that a purge must erase, and so may a copy in
+        // progress. The lock is held during such a copy.
         let has_old_files =
             || open.snapshots.has_obsolete() || open.snapshot_work.try_lock().is_err();
         let is_purge = matches!(compaction.cause, CompactionCause::Purge(_));
@@ -347,6 +399,7 @@ impl SharedWriter {
         self.finish_compaction(open, compaction)
     }
 
+    /// Drops the entries, and passes the outcome to whatever has asked for the compaction.
     fn finish_compaction(
         &mut self,
         open: &OpenGroup,
@@ -362,6 +415,7 @@ impl SharedWriter {
         Ok(())
     }
 
+    /// Drops the entries up to `through` in memory, if that is safe and there is room to record it.
     /// Returns whether the entries are gone.
     fn compact(&mut self, open: &OpenGroup, compaction: &CompactionTask) -> Result<bool, WalError> {
         let CompactionTask { known, through, .. } = *compaction;
@@ -370,12 +424,14 @@ impl SharedWriter {
         if group.head.as_ref().is_some_and(|it| it.base.position.index >= through) {
             return Ok(true);
         }
-        // Otherwise a snapshot that replaces the log still waits for room.
+        // The log lacks the entry `known` while a snapshot that replaces the log still waits for
+        // room.
         let is_known = group.position_at(known.index) == Some(known);
         drop(groups);
         if !is_known || open.has_ended() || !self.files.admit(DETAILS_BYTES, Priority::Vote)? {
             return Ok(false);
         }
+
         let is_durable = open.snapshots.has_durable(through);
         if is_durable {
             self.shared.groups().change(open.id, |group, usage| group.compact(through, usage));
@@ -383,7 +439,8 @@ impl SharedWriter {
         Ok(is_durable)
     }
 
-    /// Drops the entries before `first`, or all, and has every segment replaced that may have them.
+    /// Drops the entries before `first`, or all entries if it is `None`. Calls `then` when the
+    /// cleaner has replaced every segment that may hold them.
     fn purge(
         &mut self,
         open: &Arc<OpenGroup>,
@@ -411,31 +468,39 @@ impl SharedWriter {
         )
     }
 
-    /// Returns false if there is no room. A deletion may use the reserve, because it makes some.
+    /// Gives a group another log, or deletes its log if `log` is `None`. A tombstone keeps what the
+    /// node has promised with a deleted log. Returns false if there is no room.
     fn replace(
         &mut self,
         id: GroupId,
         (log, tombstone): (Option<StoredLog>, Option<Tombstone>),
     ) -> Result<bool, WalError> {
-        self.files.end_pause(); // The caller would get an error, and may just have made room.
+        // After a failed allocation the log pauses before the next one. Skip that pause: this task
+        // fails if there is no room, and the caller may just have freed some.
+        self.files.end_pause();
         let log_bytes = |log: &StoredLog| {
             2 * log_base_encoded_len(&log.head.base)
                 + log.entries.iter().map(entry_encoded_len).sum::<u64>()
         };
         let bytes = DETAILS_BYTES + log.as_ref().map_or(0, log_bytes);
+        // A deletion may use the reserve, because it frees room.
         let priority = if log.is_some() { Priority::Command } else { Priority::Vote };
         if !self.files.admit(bytes, priority)? {
             return Ok(false);
         }
+
         let next_batch = self.files.segments.current.next_batch();
         self.shared.groups().change(id, |group, usage| {
             group.set_tombstone(tombstone);
             group.replace(log, next_batch, usage);
         });
+        // Damaged segments are kept for groups that lack entries. The old entries of this group are
+        // void.
         self.files.segments.damaged.needed_by.remove(&id);
         Ok(true)
     }
 
+    /// Has the cleaner replace (*doom*) a damaged or missing segment, from the entries in memory.
     fn repair(&mut self, segment: u64, damage: &Damage) {
         if !self.files.segments.sealed.contains_key(&segment) {
             return;
@@ -456,11 +521,14 @@ impl SharedWriter {
     /// Makes all changes durable, and only then answers.
     fn commit(&mut self) -> Result<(), WalError> {
         let Answers { mut writes, replies, mut purges } = std::mem::take(&mut self.answers);
+        // The cleaner removes only sealed segments, and the current one may hold purged entries
+        // too. So a purge needs this batch to begin a new segment.
         if !purges.is_empty() && !self.files.plan_roll(0, Priority::Command)? {
             for then in purges.drain(..) {
                 then(Err(no_room()));
             }
         }
+
         let started = now();
         let synced = self.files.write().inspect_err(|error| self.shared.directory.poison(error))?;
         if let Some(bytes) = synced {
@@ -471,12 +539,16 @@ impl SharedWriter {
         if !purges.is_empty() {
             self.cleaner.purge(&self.files, purges);
         }
+
         self.files.publish(!self.waiting.is_empty());
         for (group, write) in writes.drain(..) {
             group.backlog.fetch_sub(write_bytes(&write), Ordering::AcqRel);
             group.complete(Completion::Durable(write.into_receipt()));
         }
+        // The emptied vector keeps its capacity for the next batch.
         self.answers.writes = writes;
+
+        // Segments may be removed or quarantined only now that all changes are durable.
         self.cleaner.remove_unused(&self.shared, &mut self.files)?;
         let segments = &mut self.files.segments;
         segments.damaged.set_aside_if_unneeded(segments.disk.as_ref())?;
@@ -510,7 +582,8 @@ impl SharedWriter {
     /// Does what is due by the clock.
     fn maintain(&mut self) -> Result<(), WalError> {
         let now = now();
-        // A marker takes no room from votes, and delays no write: that proves as much.
+        // The batch of a waiting task proves as much as a marker would. A marker must also leave
+        // the reserve to votes.
         let is_marker_due = self.sync_marker_due.is_some_and(|due| due <= now);
         if is_marker_due && self.shared.queue().tasks.is_empty() {
             self.sync_marker_due = None;
@@ -519,6 +592,7 @@ impl SharedWriter {
                 self.files.mark()?;
             }
         }
+
         self.budget.enforce(&self.shared, now);
         if self.check_due <= now {
             self.check_due = now + SHORTAGE_PAUSE;
@@ -528,7 +602,8 @@ impl SharedWriter {
         Ok(())
     }
 
-    /// Looks for the files that the next start needs.
+    /// Checks that the files which the next start needs still exist. A missing sealed segment is
+    /// repaired, and a missing snapshot ends only its group.
     fn check_files(&mut self) -> Result<(), WalError> {
         let segments = &self.files.segments;
         segments.check_present()?;
@@ -539,6 +614,7 @@ impl SharedWriter {
                 &Damage { what: "it is missing".to_owned(), ..recovery::damage(id, 0) },
             );
         }
+
         let queue = self.shared.queue();
         let is_due = |it: &&Arc<OpenGroup>| {
             it.id.0 % SNAPSHOT_CHECK_PERIOD == self.checks % SNAPSHOT_CHECK_PERIOD

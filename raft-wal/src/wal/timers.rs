@@ -1,4 +1,5 @@
-//! The timers of the writer.
+//! The timers of the writer. Each is a deadline, or `None` while it is not set. The writer sleeps
+//! until the earliest deadline, unless work arrives.
 
 use std::time::{Duration, Instant};
 
@@ -10,17 +11,18 @@ pub(super) struct Timers {
     file_check_interval: Duration,
     /// How long to wait before the next attempt to allocate on a full disk.
     pub(super) space_retry: Duration,
-    /// When to write a sync marker.
+    /// When to write a sync marker: an empty batch that proves the batch before it durable.
     pub(super) sync_marker: Option<Instant>,
-    /// When to check the next file for damage.
+    /// When to scrub the next file, which means to read it and check it for damage.
     pub(super) scrub: Option<Instant>,
-    /// When to retry the preallocation.
+    /// When to try again to preallocate the next segment, after an attempt found the disk full.
     pub(super) preallocation_retry: Option<Instant>,
     /// When to check that no file is missing.
     pub(super) file_check: Option<Instant>,
 }
 
 impl Timers {
+    /// `is_one_of_many` says that the log shares its threads with the logs of other groups.
     pub(super) fn new(config: &WalConfig, is_one_of_many: bool, now: Instant) -> Self {
         let WalConfig { sync_marker_after, scrub_interval, .. } = *config;
         let file_check_interval =
@@ -35,6 +37,7 @@ impl Timers {
             preallocation_retry: None,
             file_check: None,
         };
+        // An interval of zero turns scrubbing off.
         if !scrub_interval.is_zero() {
             timers.schedule_scrub(now);
         }
@@ -65,7 +68,7 @@ impl Timers {
         self.preallocation_retry = Some(now + self.space_retry);
     }
 
-    /// Whether the log may preallocate: the last attempt succeeded, or enough time has passed.
+    /// Whether the log may preallocate: no retry is pending, or the retry is due.
     pub(super) fn may_preallocate(&self, now: Instant) -> bool {
         self.preallocation_retry.is_none_or(|at| at <= now)
     }
@@ -78,8 +81,9 @@ pub(super) fn clear_if_expired(timer: &mut Option<Instant>, now: Instant) -> boo
 
 const SPACE_RETRY: Duration = Duration::from_millis(500);
 
-/// How long a missing file other than the current segment can go unnoticed.
+/// How long a missing file can go unnoticed. The current segment is checked with each batch too.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The same for a log that is one of many.
 const SHARED_FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -1,4 +1,17 @@
-//! The writer, which owns the log and does the group commit.
+//! The writer of a single log. It takes jobs from the queue, appends the waiting writes as one
+//! batch, syncs once, and only then acknowledges them (group commit).
+//!
+//! The log is a series of files, the *segments*. To *roll* is to begin the next segment. Between
+//! jobs the writer does maintenance:
+//!
+//! - A background thread *preallocates* the next segment, so a full disk usually shows there first.
+//! - A background thread *scrubs* old files: it reads them to find damage.
+//! - When idle, the writer appends a *sync marker*. This empty batch proves that the batch before
+//!   it was durable, so recovery does not take damage there for a torn write.
+//! - The writer checks that nobody has deleted the files, or replaced their directory.
+//!
+//! On a full disk, *bulk* writes (commands and snapshots) wait for space. Other writes, such as
+//! votes, may use a reserve at the end of the segment. Any other disk error ends the log.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,12 +40,15 @@ struct Failed;
 pub(super) struct Writer {
     shared: Arc<WalShared>,
     log: Log,
+    /// The threads that preallocate and scrub.
     background: Background,
     timers: Timers,
     meters: Meters,
+    /// The limits of a batch. A single write may exceed them.
     batch_bytes: u64,
     batch_records: usize,
-    /// Whether the next rewriting repairs damage.
+    /// Whether a scrub has found damage since the last rewrite. If so, the next rewrite counts as a
+    /// repair.
     has_reported_damage: bool,
     on_completion: OnCompletion,
 }
@@ -41,9 +57,11 @@ pub(super) struct Writer {
 enum WriterWork {
     Writes(Vec<Write>),
     Compact(LogBase),
+    /// Writes these entries again, in place of the segments that hold them.
     Rewrite(Vec<Entry>, OnRewritten),
+    /// Records that the node joins an existing cluster, and is no initial member.
     MarkJoined,
-    /// Results of the background threads, or a timer.
+    /// No job waits, but a timer may be due, or a background thread may have a result.
     Maintenance,
     /// The queue is closed and empty.
     End,
@@ -72,7 +90,8 @@ impl Writer {
         }
     }
 
-    /// Runs the writer until the queue is closed and empty, or the log fails.
+    /// Runs the writer until the queue is closed and empty, or the log fails. The pool calls the
+    /// closure repeatedly, and each `Step` tells it when to call next.
     pub(super) fn spawn(self, pool: &Pool) -> Worker {
         let mut running = Some(self);
         pool.worker(move || {
@@ -82,6 +101,7 @@ impl Writer {
                 writer.report_fatal_error(WalError::WriterPanicked);
                 Err(Failed)
             });
+
             let has_ended = matches!(step, Ok(Step::Done) | Err(Failed));
             if has_ended && let Some(writer) = running.take() {
                 writer.close(step.is_ok());
@@ -90,15 +110,18 @@ impl Writer {
         })
     }
 
+    /// Stops the background threads, and leaves the outcome for the caller that closes the log.
+    /// `is_orderly` is false if the log has failed.
     fn close(mut self, is_orderly: bool) {
         self.background.stop();
-        // All writes are durable. Only a sync marker may still lack space, and it only helps a
-        // later start.
+        // In an orderly end all writes are durable. `Log::close` only adds a sync marker, and the
+        // log can do without that on a full disk.
         let outcome =
             if is_orderly { ignore_no_space(self.log.close()) } else { Err(WalError::Poisoned) };
         *lock(&self.shared.outcome) = Some(outcome);
     }
 
+    /// Does the next job or batch of writes, and then the maintenance that is due.
     fn step(&mut self) -> Result<Step, Failed> {
         let done = match self.take_work() {
             WriterWork::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
@@ -114,6 +137,8 @@ impl Writer {
             self.report_fatal_error(error.diagnose_missing_file(|| self.log.check_files_present()));
             return Err(Failed);
         }
+
+        // `findings` are the results of the background threads.
         let queue = self.shared.lock_queue();
         let has_work = queue.closed || !queue.jobs.is_empty() || !queue.findings.is_empty();
         Ok(if has_work { Step::Again } else { Step::Wait(self.timers.next_deadline()) })
@@ -133,17 +158,19 @@ impl Writer {
     fn take_work(&self) -> WriterWork {
         let mut queue = self.shared.lock_queue();
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
+        // Skipped jobs stay at the front of the queue, so this is also the index of the next job.
         let mut skipped_compactions = 0;
         while let Some(job) = queue.jobs.get(skipped_compactions) {
             let write = match job {
                 WriterJob::Write(write) => write,
-                // It drops only committed entries, so it can wait for the end of this batch.
+                // A compaction drops only committed entries, so it can wait until after this batch.
                 WriterJob::Compact(_) if !batch.is_empty() => {
                     skipped_compactions += 1;
                     continue;
                 }
                 WriterJob::Compact(_) | WriterJob::Rewrite(..) | WriterJob::MarkJoined => break,
             };
+
             bytes += Log::write_encoded_len(write);
             // Besides the entries, a write may have a vote, a truncation and a snapshot.
             records += write.entries().len() + 3;
@@ -158,6 +185,7 @@ impl Writer {
                 batch.push(write);
             }
         }
+
         if !batch.is_empty() {
             return WriterWork::Writes(batch);
         }
@@ -180,8 +208,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits a while if the error is only a full disk. A compaction, which frees space, overtakes
-    /// these writes.
+    /// Waits a while after a write has found the disk full. The caller then tries `batch` again.
+    /// Returns the error if it has another cause, or if the queue is closed.
+    ///
+    /// `has_waited` lets the statistics count repeated waits of one attempt only once.
     fn wait_for_space(
         &mut self,
         error: WalError,
@@ -191,15 +221,19 @@ impl Writer {
         if !error.is_no_space() {
             return Err(error);
         }
+
         let is_first_wait = !*has_waited;
         *has_waited = true;
         lock(&self.shared.stats).waits_for_space += u64::from(is_first_wait);
         self.set_disk_full(&error);
+
         let ends_wait = |queue: &WriterQueue| queue.closed || !queue.findings.is_empty();
         let mut queue = self.shared.wait_for_queue(self.timers.space_retry, ends_wait);
         if queue.closed {
             return Err(error);
         }
+
+        // A compaction frees space, so it may overtake the writes that wait.
         let compaction = queue.dequeue_compaction_out_of_order(batch);
         drop(queue);
         if let Some(base) = compaction {
@@ -210,7 +244,8 @@ impl Writer {
     }
 
     fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
-        // It removes files by name, which must not hit a directory that has replaced this one.
+        // A compaction removes files by name. If another directory has replaced ours under the same
+        // path, those would be the files of another log.
         self.log.check_segment_present()?;
         self.log.compact_lazily(base)
     }
@@ -224,13 +259,16 @@ impl Writer {
         self.log.check_files_present()
     }
 
-    /// Writes the batch, or on a full disk the part before the first bulk write. Removes from it
-    /// what was written.
+    /// Commits the batch, or on a full disk at least the writes before the first bulk write.
+    /// Removes the committed writes from `batch`.
     fn write_until_disk_full(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let error = match self.commit_batch(batch) {
             Err(error) if error.is_no_space() => error,
             done => return done,
         };
+
+        // A batch with a bulk write may not use the reserve, but the writes before the bulk write
+        // may on their own. Splitting is no help if there is no bulk write, or if it comes first.
         let first_bulk = batch.iter().position(Log::must_wait_on_full_disk);
         let Some(first_bulk @ 1..) = first_bulk else { return Err(error) };
         let mut rest = batch.split_off(first_bulk);
@@ -240,11 +278,11 @@ impl Writer {
         self.commit_batch(batch)
     }
 
-    /// Makes the batch durable, and only then acknowledges it, always as a whole.
+    /// Makes the whole batch durable, and only then acknowledges its writes and empties it.
     fn commit_batch(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let mut started = now();
         let segment = self.log.segment_id();
-        // A roll must not add a file to a directory that has replaced this one.
+        // The append may roll, and must not create a segment in a directory that has replaced ours.
         self.log.check_segment_present()?;
         self.log.append(batch)?;
         let mut waited = false;
@@ -253,23 +291,31 @@ impl Writer {
             started = now(); // Waiting for room does not make the disk slow.
         }
         let took = now() - started;
-        // A sync of a deleted file succeeds too. A new segment depends on the one before it.
+
+        // A sync also succeeds if the file was deleted, so check that a restart would find the
+        // batch. After a roll, a restart needs the previous segment too.
         let has_rolled = self.log.segment_id() != segment;
         if has_rolled {
             self.log.check_files_present()?;
         } else {
             self.log.check_segment_present()?;
         }
+        // A new segment shows that there is space. So does a sync that succeeded after a wait,
+        // unless space for the next segment is still lacking.
         let has_found_space = has_rolled || (waited && !self.log.preallocation_failed());
         if has_found_space {
             self.clear_disk_full();
         }
+
         self.timers.schedule_sync_marker(now());
+        // Callers subtract the backlog (the submitted bytes that are not durable yet) from the free
+        // bytes. The free bytes shrink first, so that no caller sees too much space.
         self.publish_free_bytes();
         let backlog_bytes =
             batch.iter().map(|write| batch_encoded_len(Log::write_encoded_len(write))).sum();
         self.shared.backlog.fetch_sub(backlog_bytes, Ordering::AcqRel);
         self.record_stats(batch, took);
+
         for write in batch.drain(..) {
             (self.on_completion)(Completion::Durable(write.into_receipt()));
         }
@@ -291,15 +337,16 @@ impl Writer {
         self.meters.record_sync(took, entries);
     }
 
+    /// Tells the callers how many bytes fit even on a full disk, for their backpressure.
     pub(super) fn publish_free_bytes(&self) {
         self.shared.room.set_segment_bytes(self.log.current_segment_bytes());
         self.shared.room.set_bytes(self.log.writable_bytes_on_full_disk());
     }
 
-    /// Writes these entries again. The outer error ends the log; after the inner one, it goes on as
-    /// it was.
+    /// Writes these entries again, and passes the outcome to `then`. A refusal or a full disk
+    /// leaves the log as it was. Any other error ends the log, and is returned instead.
     fn rewrite_entries(&mut self, entries: &[Entry], then: OnRewritten) -> Result<(), WalError> {
-        self.log.check_segment_present()?; // As for a compaction.
+        self.log.check_segment_present()?; // A rewrite removes files by name, as `compact` does.
         let is_repair = std::mem::take(&mut self.has_reported_damage);
         let outcome = match self.log.rewrite(entries) {
             Err(error @ (WalError::NoSpace { .. } | WalError::Refused { .. })) => {
@@ -330,21 +377,25 @@ impl Writer {
         self.check_files_if_due()?;
         self.take_background_results()?;
         let now = raft_env::now();
-        // A waiting write proves as much as a marker. On a full disk the remaining room is for votes.
+
+        // The batch of a waiting write proves as much as a marker would. On a full disk, the
+        // remaining space is for votes.
         let is_idle = self.shared.lock_queue().jobs.is_empty();
         let is_marker_due = is_idle && clear_if_expired(&mut self.timers.sync_marker, now);
         if is_marker_due && !self.shared.room.is_disk_full() {
             ignore_no_space(self.log.write_sync_marker())?;
         }
+
         if clear_if_expired(&mut self.timers.scrub, now) {
-            // The scrub sets the timer again when it is done. If there is nothing to check, try
-            // again later.
+            // If there is no file to check, try again later.
             self.timers.schedule_scrub(now);
             if let Some(job) = self.log.next_scrub() {
                 self.background.start_scrub(job);
+                // The result of this scrub sets the timer again.
                 self.timers.scrub = None;
             }
         }
+
         if self.timers.may_preallocate(now)
             && let Some(job) = self.log.preallocation_wanted()
         {
@@ -368,7 +419,8 @@ impl Writer {
                     self.timers.schedule_disk_full_retry(now());
                     self.set_disk_full(&error);
                 }
-                // A caller that applies backpressure by free space would otherwise wait forever.
+                // Any other failure ends the log. Otherwise a caller that holds its writes back
+                // until there are free bytes would wait forever.
                 BackgroundResult::PreallocatedSegment(Err(error)) => return Err(error),
                 BackgroundResult::Scrubbed(scrubbed) => {
                     self.timers.schedule_scrub(now());
@@ -377,8 +429,11 @@ impl Writer {
                     stats.damages += u64::from(scrubbed.damage().is_some());
                     drop(stats);
                     self.meters.record_scrub(scrubbed.bytes(), scrubbed.damage().is_some());
+
                     let repair = self.log.on_scrub_result(&scrubbed)?;
                     if repair != Repair::None {
+                        // The node responds with a rewrite of its entries from memory, or a new
+                        // snapshot.
                         self.has_reported_damage = true;
                         (self.on_completion)(Completion::Damaged(repair));
                     }
@@ -388,6 +443,8 @@ impl Writer {
         Ok(())
     }
 
+    /// Notes that the disk is full. `room.set_disk_full` returns whether that is a change, so each
+    /// change is logged once.
     fn set_disk_full(&self, error: &WalError) {
         if self.shared.room.set_disk_full(true) {
             self.meters.set_space_low(true);
