@@ -104,8 +104,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// A node never applies an unknown command, because its state would diverge from that of the
     /// others: it refuses the command from callers (`NotApplied::UnknownCommand`), and stops if it
-    /// finds the command in the log (`Fatal::UnknownCommand`). No data is lost; a release that knows
-    /// the command continues there.
+    /// finds the command in the log (`Fatal::UnknownCommand`). No data is lost; a release that
+    /// knows the command continues there.
     ///
     /// By default all commands are known, which is right only if any bytes are a command.
     fn knows(command: &[u8]) -> bool {
