@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use members::update_connections;
 use raft_core::{
-    Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
+    Entry, Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
     RoleKind, Timestamp,
 };
 use raft_env::sim;
@@ -31,7 +31,7 @@ use crate::links::handshake::LocalNode;
 use crate::links::peer::Links;
 use crate::requests::Requests;
 use crate::status::{LinkSample, Publisher};
-use crate::telemetry::{facts, trail};
+use crate::telemetry::{node_facts, trail};
 
 mod admin_requests;
 pub(crate) mod apply;
@@ -217,16 +217,28 @@ impl Driver {
         if has_ended {
             return ControlFlow::Break(Ok(()));
         }
-        let due = Some(self.next_deadline(now)).filter(|due| *due < Moment::FAR_FUTURE);
-        self.state.is_asleep = due.is_none();
+        ControlFlow::Continue(self.finish_turn(now, instant))
+    }
+
+    /// Arranges what causes the next turn, and returns when that turn is due without input. `now`
+    /// and `instant` are the time of this turn, on the node's clock and on the runtime's.
+    fn finish_turn(&mut self, now: Moment, instant: Instant) -> Option<Instant> {
+        let deadline = self.next_deadline(now);
+        let has_timer = deadline < Moment::FAR_FUTURE;
+        self.state.is_asleep = !has_timer;
         if self.applied.has_changed().unwrap_or(false) {
             self.inbox.poke();
         }
         self.state.full_disk.wake_on_room(&self.wal, &self.inbox.waker);
-        self.inbox.end_turn(self.backpressure(&self.state.full_disk), due.is_none());
-        let due = due.map(|due| instant + due.since(now).min(SLEEP_MAX));
-        // An idle group sleeps through the backoff of its snapshots.
-        ControlFlow::Continue(due.into_iter().chain(self.state.compaction.retry_due).min())
+        self.inbox.end_turn(self.backpressure(&self.state.full_disk), self.state.is_asleep);
+
+        let snapshot_retry = self.state.compaction.retry_due;
+        if !has_timer {
+            // An idle group sleeps through the backoff after a failed snapshot, and wakes at its end.
+            return snapshot_retry;
+        }
+        let timer = instant + deadline.since(now).min(SLEEP_MAX);
+        Some(snapshot_retry.map_or(timer, |retry| timer.min(retry)))
     }
 
     /// Returns whether the node was asked to stop.
@@ -241,6 +253,17 @@ impl Driver {
         let is_stopping = self.inbox.begin_turn(gate, input);
         self.state.full_disk = space;
         is_stopping
+    }
+
+    fn is_leader(&self) -> bool {
+        let (role, _term) = self.node.role();
+        role == RoleKind::Leader
+    }
+
+    /// The group that facts for the simulator's checks name. A node without a host names none.
+    fn group_in_facts(&self) -> Option<GroupId> {
+        let is_on_host = self.quiescence.is_some();
+        is_on_host.then_some(self.group)
     }
 
     fn poll_node(&mut self, now: Moment) {
@@ -265,13 +288,15 @@ impl Driver {
 
     fn next_deadline(&mut self, now: Moment) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
-        let begin_due =
-            self.group_bootstrap.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
-        let due = match self.node_deadline(now) {
+        let bootstrap_due = match &self.group_bootstrap {
+            Some(group_bootstrap) => group_bootstrap.next_due(now),
+            None => self.bootstrap.due,
+        };
+        let node_due = match self.node_deadline(now) {
             None => Moment::FAR_FUTURE,
             Some(due) => due.min(now.after(AWAKE_INTERVAL)),
         };
-        due.min(give_up_at).min(begin_due)
+        node_due.min(give_up_at).min(bootstrap_due)
     }
 
     /// Backpressure: delays bulk input while the disk or the state machine lags.
@@ -332,7 +357,7 @@ impl Driver {
             results,
             admin_requests,
         } = turn;
-        let is_written = !completions.is_empty();
+        let has_completions = !completions.is_empty();
         for completion in completions.drain(..) {
             match completion {
                 Completion::Durable(receipt) => self.node.step(now, Input::Written(receipt)),
@@ -341,7 +366,7 @@ impl Driver {
                 Completion::Damaged(repair) => self.state.repair = repair,
             }
         }
-        if is_written {
+        if has_completions {
             trail::log_durable(&self.node);
         }
         self.step_applied(now);
@@ -400,10 +425,10 @@ impl Driver {
         self.poll_bootstrap(now)?;
         self.schedule_campaign();
         if now >= self.node.deadline() {
-            let led = self.node.role().0 == RoleKind::Leader;
+            let was_leader = self.is_leader();
             self.node.step(now, Input::Timer);
             // Its next turn may be that of its campaign, which is too late for a head start.
-            if led && self.node.role().0 != RoleKind::Leader {
+            if was_leader && !self.is_leader() {
                 self.leadership.check_now(now);
             }
         }
@@ -428,9 +453,13 @@ impl Driver {
     }
 
     fn on_notice(&mut self, now: Moment, notice: Notice) {
-        let leader = self.node.leader().map(|id| (id, self.node.role().1));
-        if self.quiescence.as_mut().is_some_and(|it| it.on_notice(now, notice, leader)) {
-            self.links.request_heartbeat(self.group);
+        let (_role, term) = self.node.role();
+        let leader = self.node.leader().map(|id| (id, term));
+        if let Some(quiescence) = &mut self.quiescence {
+            let suspects_leader = quiescence.on_notice(now, notice, leader);
+            if suspects_leader {
+                self.links.request_heartbeat(self.group);
+            }
         }
         match notice {
             Notice::PeerGone(peer) => self.node.step(now, Input::PeerGone(peer)),
@@ -444,7 +473,7 @@ impl Driver {
     /// Carries out the node's output.
     fn dispatch_output(&mut self, now: Moment) {
         self.report_traffic();
-        let group = self.quiescence.is_some().then_some(self.group);
+        let group = self.group_in_facts();
         node_facts::report_in(group, || node_facts::polled(&self.node));
         let OutputBatch { node: output, messages: outbox } = &mut *self.state.output;
         let Output {
@@ -471,12 +500,11 @@ impl Driver {
         if let Some(base) = compacted.take() {
             self.wal.compact(base);
         }
-        if let Repair::Entries { after } = std::mem::take(&mut self.state.repair) {
+        let repair = std::mem::take(&mut self.state.repair);
+        if let Repair::Entries { after } = repair {
             // The node submitted all its entries just now, so the log ends with its last entry;
             // compaction was submitted too, so the log begins after the node's base.
-            let first = after.max(self.node.status().base.index).next();
-            let entry = |index| self.node.entry(LogIndex(index)).cloned();
-            self.wal.rewrite((first.0..).map_while(entry).collect());
+            self.wal.rewrite(entries_after(&self.node, after));
         }
         for envelope in messages.drain(..) {
             node_facts::report_in(group, || node_facts::sent(&self.node, &envelope));
@@ -507,7 +535,8 @@ impl Driver {
             self.apply.push(entries, waiters);
             *snapshot_due |= sim::buggify("a snapshot is taken early", 20);
         }
-        if std::mem::take(snapshot_due) {
+        if *snapshot_due {
+            *snapshot_due = false;
             self.state.compaction.request_snapshot();
         }
         for outcome in reads.drain(..) {
@@ -554,12 +583,19 @@ impl Driver {
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);
             if let Some(quiescence) = &mut self.quiescence
-                && let Some(led) = quiescence.on_event(now, &event, self.node.membership())
+                && let Some(ended_term) = quiescence.on_event(now, &event, self.node.membership())
             {
-                self.links.resign(self.group, led);
+                self.links.resign(self.group, ended_term);
             }
             self.state.transfer.on_event(self.publisher.id(), &event);
             self.event_logger.log_event(self.publisher.id(), &event);
         }
     }
+}
+
+/// Copies the entries after `index` that the node still has.
+fn entries_after(node: &Node, index: LogIndex) -> Vec<Entry> {
+    let first = index.max(node.status().base.index).next();
+    let entry = |index| node.entry(LogIndex(index)).cloned();
+    (first.0..).map_while(entry).collect()
 }

@@ -1,11 +1,11 @@
 //! Admin requests in the driver: membership changes, leadership transfers and snapshots.
 
 use raft_core::{
-    ChangeRefusal, Consistency, Instant as Moment, LogIndex, LogPosition, NodeId, ReadId, RoleKind,
+    ChangeRefusal, Consistency, Instant as Moment, LogPosition, NodeId, ReadId, RoleKind, Status,
     TransferRefusal,
 };
 
-use super::Driver;
+use super::{Driver, entries_after};
 use crate::inbox::admin::{
     AdminRequest, AdminResponder, ChangeEnd, MembershipEdit, OrderError, check_caught_up,
     target_membership,
@@ -14,8 +14,8 @@ use crate::inbox::committed::CommittedEntries;
 
 impl Driver {
     /// Carries out an operator's request, or starts to.
-    pub(super) fn handle_admin(&mut self, now: Moment, order: AdminRequest) {
-        match order {
+    pub(super) fn handle_admin(&mut self, now: Moment, request: AdminRequest) {
+        match request {
             AdminRequest::Change(edit, answer) => match self.begin_change(now, &edit) {
                 Ok(change) => {
                     // Even if the node is a member already: the leader that first got the address
@@ -66,15 +66,14 @@ impl Driver {
         self.wal.compact(older.base.clone());
         // The log must have all entries of the node, and begin after its base.
         self.poll_node(now);
-        let first = older.index().max(self.node.status().base.index).next();
-        let entry = |index| self.node.entry(LogIndex(index)).cloned();
-        let entries = (first.0..).map_while(entry).collect();
-        let (set_aside, lacks_entries) =
-            (self.wal.set_aside_files(), self.node.last() < self.node.lost());
+        let entries = entries_after(&self.node, older.index());
+        let damaged_files = self.wal.set_aside_files();
+        let lacks_entries = self.node.last() < self.node.lost();
         self.wal.rewrite_then(entries, move |rewritten| {
-            let outcome = match rewritten.and_then(|()| set_aside.remove(lacks_entries)) {
-                Ok(files) if !files.is_empty() => Err(OrderError::DamagedFilesRemain(files)),
-                removed => Ok(removed.is_ok()),
+            let outcome = match rewritten.and_then(|()| damaged_files.remove(lacks_entries)) {
+                Ok(remaining) if remaining.is_empty() => Ok(true),
+                Ok(remaining) => Err(OrderError::DamagedFilesRemain(remaining)),
+                Err(_) => Ok(false),
             };
             drop(answer.send(outcome));
         });
@@ -82,7 +81,7 @@ impl Driver {
 
     /// Takes a round even if a lease holds, so that no admin answer depends on clocks.
     fn begin_confirmation(&mut self, now: Moment) -> Result<ReadId, OrderError> {
-        if self.node.role().0 != RoleKind::Leader {
+        if !self.is_leader() {
             return Err(OrderError::NotLeader { leader: self.node.leader() });
         }
         self.node.read(now, Consistency::Linearizable).map_err(|_too_many| OrderError::Busy)
@@ -103,19 +102,17 @@ impl Driver {
             if status.peers.iter().any(|peer| peer.id == id) {
                 return Err(OrderError::Leaving(id));
             }
-            // A new machine may take the address of a dead one, whose member is removed afterwards.
-            let answering = status.peers.iter().filter(|it| it.recently_active).map(|it| it.id);
-            let has_it =
-                |&it: &NodeId| self.identity.book.get(it).is_some_and(|it| it.address == *address);
-            let running = answering.chain([status.id]);
-            if let Some(member) = running.filter(|&it| status.membership.contains(it)).find(has_it)
-            {
+            if let Some(member) = self.running_member_at(address, &status) {
                 return Err(OrderError::AddressInUse(member));
             }
         }
         let target = target_membership(&status.membership, edit);
         // A request that would change nothing needs no condition.
-        if target != Ok(None) && edit.as_of().is_some_and(|index| status.membership_index > index) {
+        let changes_nothing = target == Ok(None);
+        if !changes_nothing
+            && let Some(as_of) = edit.as_of()
+            && status.membership_index > as_of
+        {
             return Err(ChangeRefusal::Stale { actual: status.membership_index }.into());
         }
         let target = target?;
@@ -123,17 +120,20 @@ impl Driver {
         if let Some(target) = &target {
             self.identity.check_voters(target)?;
         }
-        let (mut promotes, mut lacks_directory) = (false, false);
+        let mut promotes = false;
+        let mut lacks_directory = false;
         for id in edit.promoted_learners(&status.membership) {
             promotes = true;
             // Uses the node's current status: the last published one may be older than the learner.
             check_caught_up(&status, id)?;
             // A node votes only if its own log has its directory, so the directory is recorded
             // first.
-            lacks_directory |= status.membership.directory(id).is_none();
+            if status.membership.directory(id).is_none() {
+                lacks_directory = true;
+            }
         }
-        let may_name = || self.with_directory_ids(&status.membership) != status.membership;
-        if lacks_directory || promotes && may_name() {
+        let has_ids_to_record = || self.with_directory_ids(&status.membership) != status.membership;
+        if lacks_directory || (promotes && has_ids_to_record()) {
             self.state.naming_due = now;
             self.record_directory_ids(now);
             return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());
@@ -143,12 +143,22 @@ impl Driver {
         let index = status.membership_index;
         match target {
             Some(target) => {
-                let (target, time) = (self.with_directory_ids(&target), self.links.time.now());
+                let target = self.with_directory_ids(&target);
+                let time = self.links.time.now();
                 let change = self.node.change_membership(now, time, &target, Some(index))?;
                 Ok(Some(change))
             }
             None if settled => Ok(None),
             None => Err(ChangeRefusal::InFlight { index }.into()),
         }
+    }
+
+    /// The member that has this address and is known to run. A silent member does not count: a new
+    /// machine may take the address of a dead one, whose member is removed afterwards.
+    fn running_member_at(&self, address: &str, status: &Status) -> Option<NodeId> {
+        let answering = status.peers.iter().filter(|peer| peer.recently_active).map(|peer| peer.id);
+        let running = answering.chain([status.id]);
+        let has_address = |id| self.identity.book.get(id).is_some_and(|it| it.address == *address);
+        running.filter(|&id| status.membership.contains(id)).find(|&id| has_address(id))
     }
 }

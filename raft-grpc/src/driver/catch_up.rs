@@ -77,7 +77,8 @@ impl CatchUpThrottle {
                     *entries = entries[..first_command].to_vec().into();
                     self.on_refusal(node);
                 } else if self.goal.is_none() && *commit <= node.last().index {
-                    (self.downloads, self.has_refused) = (0, false);
+                    self.downloads = 0;
+                    self.has_refused = false;
                 }
                 true
             }
@@ -141,7 +142,9 @@ impl CatchUpThrottle {
     }
 
     pub(super) fn on_applied(&mut self, node: &Node, applied: LogIndex) {
-        self.restoring.take_if(|end| applied >= *end);
+        if self.restoring.is_some_and(|end| applied >= end) {
+            self.restoring = None;
+        }
         // Well below the usual limit, so that the next entries do not meet it.
         let has_drained = || node.unapplied_bytes() <= self.backlog_bytes_max / 2;
         if self.goal.is_some_and(|goal| applied >= goal) && has_drained() {

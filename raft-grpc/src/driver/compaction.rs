@@ -60,15 +60,19 @@ impl CompactionTriggers {
     }
 
     pub(super) fn observe_throttling(&mut self, now: Moment, is_throttled: bool) {
-        self.throttled_since = is_throttled.then(|| self.throttled_since.unwrap_or(now));
-        self.is_trim_urgent =
-            self.throttled_since.is_some_and(|at| now.since(at) >= TRIM_DELAY_MAX);
+        if is_throttled {
+            let since = *self.throttled_since.get_or_insert(now);
+            self.is_trim_urgent = now.since(since) >= TRIM_DELAY_MAX;
+        } else {
+            self.throttled_since = None;
+            self.is_trim_urgent = false;
+        }
     }
 
     /// Whether an idle group needs turns, because a trim waits for a peer.
     pub(super) fn needs_timer(&self, wal: &Wal) -> bool {
         self.exempt_bytes > 0
-            || wal.trim_request().is_some() && !self.is_trimming && self.retry_due.is_none()
+            || (wal.trim_request().is_some() && !self.is_trimming && self.retry_due.is_none())
     }
 
     fn answer_callers(&mut self, outcome: Result<SnapshotId, &'static str>) {
@@ -81,22 +85,31 @@ impl CompactionTriggers {
 
 impl Driver {
     pub(super) fn begin_snapshot_if_due(&mut self) {
-        let CompactionTriggers { is_due, retry_due, next_callers, .. } = &mut self.state.compaction;
-        // A caller does not wait for the backoff: it may have fixed the cause.
-        *retry_due = self.snapshots.paused_until().filter(|_| *is_due && next_callers.is_empty());
-        let is_ready =
-            *is_due && retry_due.is_none() && self.requests.link.replay() != Replay::Unchecked;
-        if is_ready && self.snapshots.is_idle() {
-            if std::mem::take(&mut self.state.compaction.accepts_replay) {
-                self.requests.link.begin_accepting();
-            }
-            self.snapshots.begin_snapshot(&self.apply);
-            let is_trimming = self.should_trim();
-            let compaction = &mut self.state.compaction;
-            compaction.is_due = false;
-            compaction.is_trimming = is_trimming;
-            compaction.callers.append(&mut compaction.next_callers);
+        let compaction = &mut self.state.compaction;
+        let backoff_end = self.snapshots.paused_until();
+        compaction.retry_due = None;
+        if !compaction.is_due {
+            return;
         }
+        // A caller does not wait for the backoff, because it may have fixed the cause of the failure.
+        if backoff_end.is_some() && compaction.next_callers.is_empty() {
+            compaction.retry_due = backoff_end;
+            return;
+        }
+        if self.requests.link.replay() == Replay::Unchecked || !self.snapshots.is_idle() {
+            return;
+        }
+
+        if compaction.accepts_replay {
+            compaction.accepts_replay = false;
+            self.requests.link.begin_accepting();
+        }
+        self.snapshots.begin_snapshot(&self.apply);
+        let is_trimming = self.should_trim();
+        let compaction = &mut self.state.compaction;
+        compaction.is_due = false;
+        compaction.is_trimming = is_trimming;
+        compaction.callers.append(&mut compaction.next_callers);
     }
 
     /// Handles the results of work on snapshots.
@@ -105,48 +118,49 @@ impl Driver {
         now: Moment,
         result: WorkerResult,
     ) -> Result<(), Fatal> {
-        let input = match result {
-            WorkerResult::Captured(index, capture) => {
-                self.snapshots.on_captured(index, capture);
-                None
+        match result {
+            WorkerResult::Captured(index, capture) => self.snapshots.on_captured(index, capture),
+            WorkerResult::SyncFellShort => self.snapshots.capture_copy(&self.apply),
+            WorkerResult::SnapshotTaken(outcome) => self.on_snapshot_ended(now, outcome),
+            WorkerResult::ChunkRead(order, bytes) => {
+                self.node.step(now, Input::ChunkRead { order, bytes });
             }
-            WorkerResult::SyncFellShort => {
-                self.snapshots.capture_copy(&self.apply);
-                None
-            }
-            WorkerResult::SnapshotTaken(cut) => {
-                // First, so that a caller finds the cause in the status.
-                self.publisher.set_snapshot_failure(cut.as_ref().err());
-                self.requests.link.end_accepting(cut.is_ok());
-                let taken = cut.as_ref().map(Snapshot::id).map_err(SnapshotFailure::summary);
-                self.state.compaction.answer_callers(taken);
-                if cut.is_ok() && self.snapshots.is_copying() {
-                    // Another one now would replace the copy before a peer has fetched it.
-                    self.state.compaction.is_due = !self.state.compaction.next_callers.is_empty();
-                }
-                if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node)
-                    && !self.is_writing_final_snapshot()
-                {
-                    self.node.step(now, input);
-                }
-                self.finish_trim();
-                None
-            }
-            WorkerResult::ChunkRead(order, bytes) => Some(Input::ChunkRead { order, bytes }),
             WorkerResult::ChunkStored(snapshot, bytes) => {
-                Some(Input::SnapshotHeld { snapshot, bytes })
+                self.node.step(now, Input::SnapshotHeld { snapshot, bytes });
             }
             WorkerResult::Failed(fatal) => return Err(fatal),
-        };
-        if let Some(input) = input {
-            self.node.step(now, input);
         }
         Ok(())
     }
 
+    fn on_snapshot_ended(&mut self, now: Moment, outcome: Result<Snapshot, SnapshotFailure>) {
+        // The status comes first, so that a caller that gets an error finds the cause there.
+        self.publisher.set_snapshot_failure(outcome.as_ref().err());
+        self.requests.link.end_accepting(outcome.is_ok());
+        let answer = outcome.as_ref().map(Snapshot::id).map_err(SnapshotFailure::summary);
+        self.state.compaction.answer_callers(answer);
+
+        if outcome.is_ok() && self.snapshots.is_copying() {
+            // Another snapshot would replace this copy before the peer has fetched it. So the next
+            // snapshot stays due only if a caller waits for it.
+            self.state.compaction.is_due = !self.state.compaction.next_callers.is_empty();
+        }
+
+        let input = self.snapshots.finish_snapshot(outcome, &self.node);
+        // The node is not told of the snapshot at a graceful stop. It would compact entries that a
+        // follower may still need.
+        if let Some(input) = input
+            && !self.is_writing_final_snapshot()
+        {
+            self.node.step(now, input);
+        }
+        self.finish_trim();
+    }
+
     /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
     pub(super) fn advance_snapshots(&mut self, now: Moment) {
-        if !self.snapshots.start_writing(&self.node, &self.apply) {
+        let is_discarded = !self.snapshots.start_writing(&self.node, &self.apply);
+        if is_discarded {
             self.requests.link.end_accepting(false);
             let newest = self.node.status().snapshot;
             self.state.compaction.answer_callers(newest.ok_or("there is nothing to keep yet"));
@@ -155,8 +169,12 @@ impl Driver {
         self.compact_after_start();
         self.serve_state_copy_requests(now);
         self.exempt_entries_for_peers();
-        self.state.compaction.is_due |= !self.state.compaction.is_trimming && self.should_trim();
-        self.state.compaction.is_due |= self.is_replay_too_long();
+        if !self.state.compaction.is_trimming && self.should_trim() {
+            self.state.compaction.request_snapshot();
+        }
+        if self.is_replay_too_long() {
+            self.state.compaction.request_snapshot();
+        }
     }
 
     /// The most bytes that a peer lacks.
@@ -201,20 +219,21 @@ impl Driver {
             return false;
         }
         let lacking = self.catch_up_bytes();
-        lacking <= kept_bytes
-            // Beyond the exemption, a snapshot is less for the peer to fetch than the entries.
-            || lacking > self.state.compaction.exempt_bytes
-            || self.state.compaction.is_trim_urgent
+        let keeps_what_peers_lack = lacking <= kept_bytes;
+        // The exemption is at most the size of the snapshot. A peer that lacks more than that has
+        // less to fetch if it gets the snapshot.
+        let is_snapshot_cheaper = lacking > self.state.compaction.exempt_bytes;
+        keeps_what_peers_lack || is_snapshot_cheaper || self.state.compaction.is_trim_urgent
     }
 
     /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
     fn finish_trim(&mut self) {
-        if std::mem::take(&mut self.state.compaction.is_trimming)
-            && let Some(bytes) = self.wal.trim_request()
-        {
+        let was_trimming = std::mem::take(&mut self.state.compaction.is_trimming);
+        if was_trimming && let Some(kept_bytes) = self.wal.trim_request() {
             let snapshot = self.node.status().snapshot;
             self.state.compaction.trimmed_at = snapshot.map_or(LogIndex(0), |it| it.position.index);
-            self.wal.trim(self.node.compact_log(bytes));
+            let base = self.node.compact_log(kept_bytes);
+            self.wal.trim(base);
         }
     }
 

@@ -23,7 +23,7 @@ pub(super) enum FinalSnapshot {
 impl Driver {
     /// Returns whether the snapshot is done, given up, or not needed.
     pub(super) fn poll_final_snapshot(&mut self, now: Moment) -> bool {
-        if self.requests.link.layer.get().is_none() {
+        if !self.has_typed_state_machine() {
             return true;
         }
         let status = self.node.status();
@@ -48,8 +48,11 @@ impl Driver {
                 let why = match outcome.try_recv() {
                     Ok(Ok(_)) => return true,
                     Ok(Err(error)) => error.to_string(),
-                    Err(_) if self.advance_final_snapshot(now) => return false,
-                    Err(_) => {
+                    Err(_no_outcome_yet) => {
+                        let may_wait = self.advance_final_snapshot(now);
+                        if may_wait {
+                            return false;
+                        }
                         "its entries are not applied and stored within `shutdown_grace`".into()
                     }
                 };
@@ -62,11 +65,17 @@ impl Driver {
     /// The node compacts only after a snapshot that it has seen taken, and asks for one only when the
     /// log has grown enough since the newest. With frequent restarts, neither would ever happen.
     pub(super) fn compact_after_start(&mut self) {
-        let link = &self.requests.link;
-        let is_trusted = |_: &mut _| link.layer.get().is_some() && link.replay() == Replay::Trusted;
-        if let Some(bytes) = self.bytes_kept_at_start.take_if(is_trusted) {
+        if let Some(bytes) = self.bytes_kept_at_start
+            && self.has_typed_state_machine()
+            && self.requests.link.replay() == Replay::Trusted
+        {
+            self.bytes_kept_at_start = None;
             self.node.compact_log(bytes);
         }
+    }
+
+    fn has_typed_state_machine(&self) -> bool {
+        self.requests.link.layer.get().is_some()
     }
 
     pub(super) const fn is_writing_final_snapshot(&self) -> bool {
@@ -80,9 +89,14 @@ impl Driver {
             self.poll_node(now);
         }
         self.begin_snapshot_if_due();
-        let limit = self.state.give_up_at.unwrap_or(now.after(self.shutdown_grace));
-        self.state.give_up_at = self.snapshots.awaits_entries(self.state.applied).then_some(limit);
-        self.state.give_up_at.is_none_or(|at| now < at)
+        if self.snapshots.awaits_entries(self.state.applied) {
+            let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
+            now < give_up_at
+        } else {
+            // Capturing and writing the state have no time limit.
+            self.state.give_up_at = None;
+            true
+        }
     }
 
     fn begin_stage(&mut self, now: Moment, stage: FinalSnapshot) -> bool {

@@ -96,7 +96,10 @@ impl LogSpace {
 
     /// Whether the node may receive this message now.
     pub(crate) fn try_admit_message(&mut self, envelope: &Envelope) -> bool {
-        needed_bytes(envelope).is_none_or(|bytes| self.try_reserve(bytes))
+        match needed_bytes(envelope) {
+            Some(bytes) => self.try_reserve(bytes),
+            None => true,
+        }
     }
 
     /// Whether this message lacks room only until the next segment is prepared.
@@ -125,9 +128,9 @@ impl LogSpace {
     }
 
     fn try_reserve(&mut self, bytes: u64) -> bool {
-        let left = self.room_after(bytes);
-        self.room = left.unwrap_or(self.room);
-        left.is_some()
+        let Some(left) = self.room_after(bytes) else { return false };
+        self.room = left;
+        true
     }
 
     /// `None` if a batch of this size does not fit.
@@ -138,7 +141,7 @@ impl LogSpace {
         // A larger batch may never fit beside the headers and the reserve, so it gets its own
         // segment.
         if bytes > self.normal_batch_bytes_max() {
-            return (self.room > 0).then_some(self.room);
+            return if self.room > 0 { Some(self.room) } else { None };
         }
         self.room.checked_sub(bytes)
     }
@@ -154,7 +157,10 @@ impl LogSpace {
 fn needed_bytes(envelope: &Envelope) -> Option<u64> {
     let Message::AppendEntries { entries, .. } = &envelope.message else { return None };
     let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
-    entries.iter().any(is_command).then(|| BATCH_BYTES + Wal::encoded_len(entries))
+    if !entries.iter().any(is_command) {
+        return None;
+    }
+    Some(BATCH_BYTES + Wal::encoded_len(entries))
 }
 
 #[cfg(test)]

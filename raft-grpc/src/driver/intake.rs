@@ -22,8 +22,8 @@ pub(crate) struct Intake {
 
 impl Intake {
     pub(crate) fn new(inbox: &Arc<Inbox>, draining: CancellationToken) -> Self {
-        let (mut alarm, waker) =
-            (Box::pin(draining.clone().cancelled_owned()), Waker::from(Arc::clone(inbox)));
+        let mut alarm = Box::pin(draining.clone().cancelled_owned());
+        let waker = Waker::from(Arc::clone(inbox));
         // If it is cancelled already, the first turn sees that.
         let _ = alarm.as_mut().poll(&mut Context::from_waker(&waker));
         Self { inbox: Arc::clone(inbox), waker, draining, _alarm: alarm }

@@ -16,7 +16,7 @@ impl Driver {
     /// with the log can distinguish a member from one that has lost its disk, and this cluster from
     /// another. A single node is recorded when it adds others.
     pub(super) fn record_directory_ids(&mut self, now: Moment) {
-        if now < self.state.naming_due || self.node.role().0 != RoleKind::Leader {
+        if now < self.state.naming_due || !self.is_leader() {
             return;
         }
         self.state.naming_due = now.after(NAMING_INTERVAL);
@@ -36,8 +36,8 @@ impl Driver {
     pub(super) fn has_unnamed_member(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         let members = self.node.membership();
         let is_unnamed = |id| members.directory(id).is_none() && counts(id);
-        members.nodes().nth(1).is_some()
-            && (members.cluster().is_none() || members.nodes().any(is_unnamed))
+        let has_several_members = members.nodes().nth(1).is_some();
+        has_several_members && (members.cluster().is_none() || members.nodes().any(is_unnamed))
     }
 
     /// These members, with the cluster id and the directory ids that can be recorded now.
@@ -54,7 +54,8 @@ impl Driver {
                 && self.node.has_answered_since_added(id)
         };
         let certain = named.nodes().filter(|&id| members.is_voter(id) || replicates(id));
-        members.named(named.cluster(), certain.filter_map(|id| Some((id, named.directory(id)?))))
+        let directories = certain.filter_map(|id| Some((id, named.directory(id)?)));
+        members.named(named.cluster(), directories)
     }
 }
 

@@ -13,9 +13,8 @@ impl Driver {
         MessageBatch { origin, envelopes }: MessageBatch,
     ) {
         for envelope in envelopes {
-            if self.deferred.precedes(&envelope, self.node.last().index)
-                || self.state.full_disk.awaits_segment_for(&envelope)
-            {
+            let builds_on_deferred = self.deferred.precedes(&envelope, self.node.last().index);
+            if builds_on_deferred || self.state.full_disk.awaits_segment_for(&envelope) {
                 sim::probe("entries wait for a segment");
                 self.deferred.push(origin, envelope);
             } else {
@@ -25,7 +24,8 @@ impl Driver {
     }
 
     pub(super) fn receive_deferred(&mut self, now: Moment) {
-        while self.deferred.front().is_some_and(|it| !self.state.full_disk.awaits_segment_for(it))
+        while let Some(oldest) = self.deferred.front()
+            && !self.state.full_disk.awaits_segment_for(oldest)
             && let Some((origin, envelope)) = self.deferred.pop()
         {
             self.receive_message(now, origin, envelope);
@@ -33,19 +33,32 @@ impl Driver {
     }
 
     fn receive_message(&mut self, now: Moment, origin: Origin, mut envelope: Envelope) {
-        if self.bootstrap.admits_message(&envelope)
-            && self.group_bootstrap_admits(origin, &envelope)
-            && self.catch_up.admit(&self.node, self.apply.queued_bytes(), &mut envelope.message)
-            && self.has_room_for(&envelope)
+        // A node with an empty log must not vote or take entries before it knows which cluster it
+        // belongs to.
+        if !self.bootstrap.admits_message(&envelope)
+            || !self.group_bootstrap_admits(origin, &envelope)
         {
-            if self.quiescence.as_mut().is_some_and(|it| it.on_message(now, &envelope)) {
+            return;
+        }
+        // If too many entries wait for the state machine, this refuses a snapshot, or shortens the
+        // message to the entries before its first command.
+        if !self.catch_up.admit(&self.node, self.apply.queued_bytes(), &mut envelope.message) {
+            return;
+        }
+        if !self.try_reserve_room_for(&envelope) {
+            return;
+        }
+
+        if let Some(quiescence) = &mut self.quiescence {
+            let suspects_leader = quiescence.on_message(now, &envelope);
+            if suspects_leader {
                 self.links.request_heartbeat(self.group);
             }
-            self.node.receive(now, origin, envelope);
         }
+        self.node.receive(now, origin, envelope);
     }
 
-    fn has_room_for(&mut self, envelope: &Envelope) -> bool {
+    fn try_reserve_room_for(&mut self, envelope: &Envelope) -> bool {
         let is_member = || self.node.membership().contains(envelope.to);
         let conflicts =
             |new: &Entry| self.node.entry(new.index).is_some_and(|own| own.term != new.term);

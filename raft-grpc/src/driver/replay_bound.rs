@@ -34,7 +34,8 @@ impl ReplayBound {
 impl Driver {
     pub(super) fn is_replay_too_long(&self) -> bool {
         let snapshot_time = self.apply.times.last_capture() + self.snapshots.last_write_time();
-        let (voters, id) = (self.node.membership().voters(), self.publisher.id());
+        let voters = self.node.membership().voters();
+        let id = self.publisher.id();
         self.apply.times.replay() >= threshold(snapshot_time, voters, id)
             // One in progress resets the time with its capture.
             && self.snapshots.is_idle()
@@ -47,11 +48,11 @@ impl Driver {
     /// Whether a snapshot could take from a peer the entries or the snapshot that it fetches.
     fn has_peer_that_catches_up(&self) -> bool {
         let peers = self.node.status().peers;
-        let is_fetching =
-            |it: &&PeerStatus| matches!(it.replication_state, ReplicationState::Snapshot { .. });
-        self.peer_lags().any(|(id, bytes)| {
-            bytes > self.replay_bound.trailing_bytes_max
-                || peers.iter().filter(is_fetching).any(|peer| peer.id == id)
+        let fetches_snapshot =
+            |peer: &PeerStatus| matches!(peer.replication_state, ReplicationState::Snapshot { .. });
+        self.peer_lags().any(|(id, lacking_bytes)| {
+            lacking_bytes > self.replay_bound.trailing_bytes_max
+                || peers.iter().any(|peer| peer.id == id && fetches_snapshot(peer))
         })
     }
 }
@@ -60,7 +61,10 @@ impl Driver {
 fn threshold(snapshot_time: Duration, voters: &[NodeId], id: NodeId) -> Duration {
     let whole = (snapshot_time * REPLAY_PER_SNAPSHOT_TIME).max(REPLAY_MIN);
     match voters.iter().position(|voter| *voter == id) {
-        Some(place) => whole.saturating_sub(whole / 4 / voters.len() as u32 * place as u32),
+        Some(rank) => {
+            let step = whole / 4 / voters.len() as u32;
+            whole.saturating_sub(step * rank as u32)
+        }
         None => whole,
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use raft_core::{Consistency, Instant as Moment, ProposeRefusal, Proposed, RoleKind};
+use raft_core::{Consistency, Instant as Moment, ProposeRefusal, Proposed};
 use raft_env::sim;
 
 use super::Driver;
@@ -34,8 +34,9 @@ impl Driver {
             commands.push(command);
             waiters.push((waiter, size));
             if bytes >= PROPOSE_BYTES {
-                let together = (std::mem::take(&mut commands), std::mem::take(&mut waiters));
-                self.propose_batch(now, together.0, together.1);
+                let batch_commands = std::mem::take(&mut commands);
+                let batch_waiters = std::mem::take(&mut waiters);
+                self.propose_batch(now, batch_commands, batch_waiters);
                 bytes = 0;
             }
         }
@@ -45,15 +46,16 @@ impl Driver {
     }
 
     fn propose_batch(&mut self, now: Moment, commands: Vec<Bytes>, waiters: Vec<(Waiter, u64)>) {
-        let why: ProposalFailure = match self.try_propose(now, commands) {
+        match self.try_propose(now, commands) {
             Ok(proposed) => {
                 trail::log_proposed(self.publisher.id(), &proposed);
-                return self.state.proposals.register(proposed, waiters);
+                self.state.proposals.register(proposed, waiters);
             }
-            Err(why) => why,
-        };
-        for (waiter, _) in waiters {
-            waiter.answer(Err(why.clone()));
+            Err(why) => {
+                for (waiter, _size) in waiters {
+                    waiter.answer(Err(why.clone()));
+                }
+            }
         }
     }
 
@@ -62,7 +64,7 @@ impl Driver {
         now: Moment,
         mut commands: Vec<Bytes>,
     ) -> Result<Proposed, ProposalFailure> {
-        let leads = self.node.role().0 == RoleKind::Leader;
+        let leads = self.is_leader();
         if leads && !self.state.full_disk.try_reserve_commands(&commands) {
             sim::probe("the leader's disk has no room for a proposal");
             return Err(match self.node.status().transferring_to {

@@ -21,7 +21,8 @@ impl Driver {
 
     /// Call this between the messages of a turn and its poll, so that nothing follows from them.
     pub(super) fn stop_if_contradicted(&mut self) -> Result<(), Fatal> {
-        let Some(by) = self.contradicted.by.or(self.node.contradicted_by()) else { return Ok(()) };
+        let known_before = self.contradicted.by;
+        let Some(by) = known_before.or(self.node.contradicted_by()) else { return Ok(()) };
         self.contradicted.by = Some(by);
         self.requests.is_contradicted.store(true, Ordering::Release);
         Err(Fatal::Contradicted { by })

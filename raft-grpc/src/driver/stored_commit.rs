@@ -33,14 +33,12 @@ impl StoredCommit {
 
 impl Driver {
     pub(super) fn store_commit(&mut self) {
-        let stored = &mut self.stored_commit;
         if let Some(commit) = self.node.durable_commit()
-            && commit.position.index > stored.index
+            && commit.position.index > self.stored_commit.index
         {
-            let group = self.quiescence.is_some().then_some(self.group);
-            node_facts::report_in(group, || Fact::StoresCommit(commit));
-            stored.index = commit.position.index;
-            stored.slot.store(commit);
+            node_facts::report_in(self.group_in_facts(), || Fact::StoresCommit(commit));
+            self.stored_commit.index = commit.position.index;
+            self.stored_commit.slot.store(commit);
         }
     }
 }

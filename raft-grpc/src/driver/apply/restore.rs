@@ -25,13 +25,14 @@ pub(super) fn restore<S: StateMachine>(
     saved_state::reject_placeholder_snapshot(snapshot.id())?;
     let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
     let mut reader = CancellableReader { reader, stopping, failed: false };
-    let restored =
-        match catch_panic("restore", || link.watch_restore(|| state.restore(&mut reader)))? {
-            Err(error) if is_disk_full_error(&*error) => {
-                return Err(Fatal::State(NoRoom::default().into()));
-            }
-            restored => restored.map_err(refuse)?,
-        };
+    let outcome = catch_panic("restore", || link.watch_restore(|| state.restore(&mut reader)))?;
+    let restored = match outcome {
+        Ok(restored) => restored,
+        Err(error) if is_disk_full_error(&*error) => {
+            return Err(Fatal::State(NoRoom::default().into()));
+        }
+        Err(error) => return Err(refuse(error)),
+    };
     if reader.failed {
         // The state machine has read only a part of the snapshot and takes it for the whole.
         return Err(refuse("a read failed, and the state machine took that for the end".into()));
@@ -56,8 +57,11 @@ impl<R: io::Read> io::Read for CancellableReader<'_, R> {
         } else {
             self.reader.read(buffer)
         };
-        let interrupted = |error: &io::Error| error.kind() == io::ErrorKind::Interrupted;
-        self.failed |= outcome.as_ref().is_err_and(|error| !interrupted(error));
+        if let Err(error) = &outcome
+            && error.kind() != io::ErrorKind::Interrupted
+        {
+            self.failed = true;
+        }
         outcome
     }
 }

@@ -37,11 +37,12 @@ pub(super) struct SnapshotJob {
 
 impl SnapshotJob {
     pub(super) fn run(self, captured: SnapshotSource) -> Result<WorkerResult, Fatal> {
-        let (started, position, has_state) =
-            (Instant::now(), self.base.position, captured.is_copy());
+        let started = Instant::now();
+        let position = self.base.position;
+        let is_copy = captured.is_copy();
         match captured.into_content(position.index) {
             Ok(Some(content)) => {
-                self.write(content, has_state, started).map(WorkerResult::SnapshotTaken)
+                self.write(content, is_copy, started).map(WorkerResult::SnapshotTaken)
             }
             Ok(None) => Ok(WorkerResult::SyncFellShort),
             Err(error) if error.is_disk_full() => {
@@ -55,26 +56,30 @@ impl SnapshotJob {
     fn write(
         self,
         capture: Capture,
-        has_state: bool,
+        is_copy: bool,
         started: Instant,
     ) -> Result<SnapshotResult, Fatal> {
         let Self { id, store, base, cancelled, traffic, seconds } = self;
         let position = base.position;
         let written = store.create(base).and_then(|writer| {
-            let pacer = WritePacer::new(&traffic);
-            let (failed, start) = (None, Vec::new());
-            let mut out = CancellableWriter { writer, failed, start, cancelled: &cancelled, pacer };
+            let mut out = CancellableWriter {
+                writer,
+                store_error: None,
+                first_bytes: Vec::new(),
+                cancelled: &cancelled,
+                pacer: WritePacer::new(&traffic),
+            };
             let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &mut out);
             let outcome = capture.write(&mut buffered).and_then(|()| buffered.flush());
             // After an error the buffered rest must not be written.
             let _unwanted = buffered.into_parts();
-            let CancellableWriter { writer, failed, start, .. } = out;
-            match (failed, outcome) {
+            let CancellableWriter { writer, store_error, first_bytes, .. } = out;
+            match (store_error, outcome) {
                 (Some(error), _) => Err(error),
                 (None, _) if cancelled.load(Ordering::Relaxed) => {
                     Ok(Err(SnapshotFailure::state_machine(STOPPING)))
                 }
-                (None, Ok(())) if has_state && start == MARKER => {
+                (None, Ok(())) if is_copy && first_bytes == MARKER => {
                     let error = "the state machine wrote what only this library may write";
                     tracing::error!(node = %id, "no snapshot: {error}");
                     Ok(Err(SnapshotFailure::state_machine(error)))
@@ -88,13 +93,14 @@ impl SnapshotJob {
         });
         match written {
             Ok(Ok(snapshot)) => {
-                let (length, took) = (snapshot.length, started.elapsed());
+                let length = snapshot.length;
+                let took = started.elapsed();
                 seconds.record(took);
                 tracing::info!(node = %id, "took a snapshot as \
                     of {position}: {length} bytes in {took:.1?}");
                 Ok(Ok(snapshot))
             }
-            Ok(failed) => Ok(failed),
+            Ok(Err(failure)) => Ok(Err(failure)),
             Err(error) if error.is_shortage() => {
                 tracing::warn!(node = %id, "no snapshot as of {position}, and the log grows: {error}");
                 Ok(Err(SnapshotFailure::disk(error)))
@@ -108,9 +114,9 @@ impl SnapshotJob {
 struct CancellableWriter<'a> {
     writer: SnapshotWriter,
     /// The store's error, which has more detail than an [`io::Error`].
-    failed: Option<WalError>,
+    store_error: Option<WalError>,
     /// The first bytes: one more than [`MARKER`] has.
-    start: Vec<u8>,
+    first_bytes: Vec<u8>,
     cancelled: &'a AtomicBool,
     pacer: WritePacer,
 }
@@ -120,8 +126,8 @@ impl io::Write for CancellableWriter<'_> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(io::Error::other(STOPPING));
         }
-        let room = MARKER.len() + 1 - self.start.len();
-        self.start.extend(bytes.iter().take(room));
+        let room = MARKER.len() + 1 - self.first_bytes.len();
+        self.first_bytes.extend(bytes.iter().take(room));
         match self.writer.write(bytes) {
             Ok(()) => {
                 self.pacer.throttle(self.cancelled);
@@ -129,7 +135,7 @@ impl io::Write for CancellableWriter<'_> {
             }
             Err(error) => {
                 let io_error = io::Error::other(error.to_string());
-                self.failed = Some(error);
+                self.store_error = Some(error);
                 Err(io_error)
             }
         }
