@@ -1,5 +1,26 @@
-//! The driver owns the node of one group, and steps it in turns. Nothing else accesses the node, so it
-//! needs no lock. An [event loop](crate::event_loop) gives it its turns.
+//! The driver connects the [`Node`] of one Raft group, which does no I/O, with the log on disk, the
+//! peers, the callers and the state machine. Nothing else accesses the node, so it needs no lock.
+//!
+//! The driver works in *turns*. A turn never waits, and has these steps:
+//!
+//! 1. Take the input that other threads have queued in the inbox (`take_input`).
+//! 2. Pass that input to the node, and do what is due by the clock (`step_node`).
+//! 3. Poll the node, and hand its output to the log, the state machine and the callers
+//!    (`poll_node`).
+//! 4. Decide when the next turn is due (`finish_turn`).
+//!
+//! An [event loop](crate::event_loop) gives the driver its turns. A *host* runs many groups in one
+//! process. In one *round* of a loop, each group that has work gets one turn. A group of a host can
+//! be *idle*: it then has no timer, and gets no turn until input arrives.
+//!
+//! The submodules add the methods of [`Driver`] for one topic each. Three more terms appear here:
+//!
+//! - A *directory id* is the random id of a node's data directory. A new disk has a new id.
+//! - A *lineage* is one log with one cluster id. A group that is bootstrapped twice has two
+//!   lineages, and the nodes of the younger one must stop.
+//! - A *verdict* is a reason why this node must not run again. It is stored on disk.
+//!
+//! Calls of `sim` and `node_facts` serve simulations only. Calls of `trail` trace requests.
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
@@ -80,8 +101,9 @@ const BACKLOG_BYTES_MAX_FOR_MESSAGES: u64 = 64 << 20;
 /// How often the driver removes requests whose callers have given up.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time without a turn unless the group is idle. A link that breaks or is refused causes
-/// none, and a node that may not campaign has no timer, but its status must follow.
+/// The longest time between two turns, unless the group is idle. The published status must show a
+/// link that breaks or is refused. But such a link causes no turn, and a node that may not campaign
+/// has no timer that would cause one.
 const AWAKE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest time without a turn while a timer runs. Waking too early is harmless.
@@ -95,7 +117,8 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) links: LinkSample<'a>,
 }
 
-/// The buffers for the output of a turn. A driver borrows those of its loop, which are in the processor's cache.
+/// The buffers for the output of a turn. All drivers of an event loop use the same buffers, which
+/// therefore stay in the CPU's cache.
 #[derive(Debug, Default)]
 pub(crate) struct OutputBatch {
     /// Empty between turns.
@@ -113,6 +136,7 @@ pub(crate) struct Driver {
     pub(crate) wal: Wal,
     pub(crate) stored_commit: StoredCommit,
     pub(crate) apply: ApplyQueue,
+    /// The last index that the state machine has applied.
     pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) snapshots: SnapshotWorkers,
     pub(crate) identity: Arc<LocalNode>,
@@ -120,43 +144,51 @@ pub(crate) struct Driver {
     pub(crate) publisher: Publisher,
     pub(crate) requests: Arc<Requests>,
     pub(crate) shutdown_grace: Duration,
-    /// How much of the log before the [final snapshot](final_snapshot) stays. `None` once it is compacted.
+    /// After a start, the driver compacts the log once, and keeps this many bytes of the entries
+    /// before the [final snapshot](final_snapshot) of the last stop. `None` once that is done.
     pub(crate) bytes_kept_at_start: Option<u64>,
     pub(crate) replay_bound: ReplayBound,
     pub(crate) catch_up: CatchUpThrottle,
+    /// Messages whose entries wait until the log has prepared its next segment.
     pub(crate) deferred: Deferred,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
-    /// Only the groups of a host have these two.
+    /// Takes the place of `bootstrap` for a group of a host, until that bootstrap has ended.
     pub(crate) group_bootstrap: Option<GroupBootstrap>,
+    /// Decides whether the group is idle. Every group of a host has it, and no other group does.
     pub(crate) quiescence: Option<Quiescence>,
-    /// That the group has an older lineage. A log that has joined its group has that lineage itself.
+    /// The verdict that the group has an older lineage than this node's. `None` if this node has
+    /// joined an existing group, because it has then begun no lineage of its own.
     pub(crate) superseded: Option<StoredVerdict>,
-    /// That a leader lacks entries that this node has committed.
+    /// The verdict that a leader lacks entries that this node has committed.
     pub(crate) contradicted: StoredVerdict,
+    /// Decides when this node hands over its leadership, or lets the others campaign first.
     pub(crate) leadership: Policy,
     pub(crate) workers: Workers,
     pub(crate) state: DriverState,
 }
 
-/// The driver's own state.
+/// The part of the driver's state that needs no configuration, and begins with default values.
 #[derive(Debug, Default)]
 pub(crate) struct DriverState {
     output: Box<OutputBatch>,
     proposals: PendingProposals,
     reads: PendingReads,
+    /// The last applied index that the node was told.
     applied: LogIndex,
     /// The last applied entry, as the links report it to the peers.
     pub(crate) reported: Arc<Mutex<(LogPosition, Timestamp)>>,
     /// Whether the last turn has set no timer: the group is idle, and waits for nothing.
     is_asleep: bool,
-    /// When requests with gone callers are removed next.
+    /// When `sweep` next removes the requests whose callers have given up.
     sweep_due: Moment,
-    /// When a stopping node gives up the requests that are still in flight, or its wait for entries.
+    /// When a stopping node ends its current wait: first for the requests in flight, and then for
+    /// the entries of its final snapshot.
     give_up_at: Option<Moment>,
     /// Whether a stopping node has started to hand over its leadership.
     handing_over: bool,
-    /// Set when a stopping node has drained.
+    /// The progress of the snapshot at a stop. Set once the node has *drained*: it has ended its
+    /// wait for the requests in flight.
     final_snapshot: Option<FinalSnapshot>,
     /// The data that the log needs again to repair damage.
     repair: Repair,
@@ -165,7 +197,7 @@ pub(crate) struct DriverState {
     confirmations: PendingConfirmations,
     transfer: PendingTransfer,
     full_disk: LogSpace,
-    /// When a leader next checks whether its log names the directories of all members.
+    /// When a leader next checks whether its log has the directory ids of all members.
     naming_due: Moment,
     /// Whether the connections know that the latest members are committed.
     are_members_settled: bool,
@@ -180,12 +212,13 @@ impl DriverState {
 }
 
 impl Driver {
-    /// Takes the queued input that backpressure admits, and carries out what follows from it. Returns when
-    /// the next turn is due without further input, or how the node ends.
+    /// Runs one turn. `Continue` has the time at which the next turn is due without further input,
+    /// or `None` if only input causes one. `Break` means that the node has ended, and says how.
     pub(crate) fn turn(
         &mut self,
         round: &mut TurnContext<'_>,
     ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
+        // Borrow the event loop's output buffers for this turn, and give them back afterwards.
         std::mem::swap(&mut self.state.output, round.output);
         let outcome = self.run_turn(round);
         std::mem::swap(&mut self.state.output, round.output);
@@ -197,19 +230,24 @@ impl Driver {
         round: &mut TurnContext<'_>,
     ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
         let is_stopping = self.take_input(round.input);
-        // After the input, or a leader's lease could outlast the promise that a follower takes from it.
+        // The clock is read after the input is taken. For a heartbeat, a follower promises not to
+        // vote for a while, counted from `now`. If `now` were earlier than the heartbeat, that
+        // promise could end before the leader's lease does.
         let (now, instant) = self.clock.read();
         if let Err(fatal) = self.step_node(now, round.input) {
             self.note_missing_log(&fatal);
             return ControlFlow::Break(Err(fatal));
         }
+
         self.poll_node(now);
-        // Quick commands were applied just now.
+        // The poll applies *quick* commands on this thread, without the apply thread. If it has
+        // done so, the node is told in the same turn, and may then have more output.
         if self.step_applied(now) {
             self.advance_snapshots(now);
             self.poll_node(now);
         }
         self.store_commit();
+
         let has_ended = is_stopping && self.poll_stop(now);
         if has_ended || self.publisher.is_urgent {
             self.publish(&round.links);
@@ -226,6 +264,7 @@ impl Driver {
         let deadline = self.next_deadline(now);
         let has_timer = deadline < Moment::FAR_FUTURE;
         self.state.is_asleep = !has_timer;
+        // The apply thread may have advanced since this turn looked. Ask for another turn then.
         if self.applied.has_changed().unwrap_or(false) {
             self.inbox.poke();
         }
@@ -234,17 +273,19 @@ impl Driver {
 
         let snapshot_retry = self.state.compaction.retry_due;
         if !has_timer {
-            // An idle group sleeps through the backoff after a failed snapshot, and wakes at its end.
+            // Even an idle group must wake when the backoff after a failed snapshot ends.
             return snapshot_retry;
         }
         let timer = instant + deadline.since(now).min(SLEEP_MAX);
         Some(snapshot_retry.map_or(timer, |retry| timer.min(retry)))
     }
 
-    /// Returns whether the node was asked to stop.
+    /// Moves the queued input that backpressure admits into `input`. Returns whether the node was
+    /// asked to stop.
     fn take_input(&mut self, input: &mut InputBatch) -> bool {
-        // One reading serves the gate and the turn. Other groups fill a shared log at any time, so a
-        // second one could refuse the proposals that the first has admitted.
+        // The log's free space is read once, for both the gate and the rest of the turn. The groups
+        // of a host share one log, and can fill it at any time. With a second reading, the turn
+        // could refuse proposals that the gate has just admitted.
         let mut space = LogSpace::default();
         let gate = || {
             space.refresh(&self.wal, self.apply.is_disk_full());
@@ -271,6 +312,7 @@ impl Driver {
         self.dispatch_output(now);
     }
 
+    /// Publishes the node's status.
     pub(crate) fn publish(&mut self, links: &LinkSample<'_>) {
         let queues = || QueueDepths {
             proposals_in_log: self.state.proposals.len(),
@@ -286,6 +328,7 @@ impl Driver {
         );
     }
 
+    /// The earliest time at which a timer is due, or `Moment::FAR_FUTURE` if no timer runs.
     fn next_deadline(&mut self, now: Moment) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
         let bootstrap_due = match &self.group_bootstrap {
@@ -293,18 +336,19 @@ impl Driver {
             None => self.bootstrap.due,
         };
         let node_due = match self.node_deadline(now) {
-            None => Moment::FAR_FUTURE,
+            None => Moment::FAR_FUTURE, // The group is idle.
             Some(due) => due.min(now.after(AWAKE_INTERVAL)),
         };
         node_due.min(give_up_at).min(bootstrap_due)
     }
 
-    /// Backpressure: delays bulk input while the disk or the state machine lags.
+    /// Decides whether a turn takes the peers' messages (`frames`) and proposals. Both stay in the
+    /// inbox while the disk or the state machine lags too far.
     ///
     /// Group commit: proposals also wait until the previous ones are durable here or committed,
-    /// whichever comes first. Those that arrive meanwhile form one batch, which costs every node
-    /// one turn, one sync and one message, whatever its size. Neither a slow local disk nor a slow
-    /// network can delay them alone.
+    /// whichever comes first. So neither a slow local disk nor a slow network alone delays them.
+    /// The proposals that arrive meanwhile form one batch, which costs every node one turn, one
+    /// sync and one message, whatever its size.
     fn backpressure(&self, space: &LogSpace) -> InputGate {
         let backlog = self.wal.backlog_bytes();
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();
@@ -320,23 +364,29 @@ impl Driver {
         }
     }
 
-    /// Does all that comes before the poll of a turn.
+    /// Gives the node the input of this turn, and then does what is due by the clock. An error
+    /// stops the node.
     fn step_node(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
         self.resume_if_idle(now);
         if self.state.is_asleep {
             self.resume_leadership(now);
         }
-        // A notice may tell of trouble, and a turn without one comes from ordinary work.
+        // A notice, such as that a peer is gone, may tell of trouble. So the leadership policy runs
+        // in this turn, and does not wait for its next periodic check.
         if !turn.notices.is_empty() {
             self.leadership.check_now(now);
         }
-        // These four decide which input the node may take.
+
+        // The verdicts and the bootstrap come before the input, because they decide whether the
+        // node may take any input, and from which lineage.
         self.stop_if_contradicted()?;
         self.stop_if_superseded()?;
         self.poll_group_bootstrap(now)?;
         self.mark_joined_if_added()?;
+
         self.step_inputs(now, turn)?;
-        // The input may have brought another leader's members, which only the poll would store.
+        // A node that is configured to bootstrap alone must not be in a cluster with other voters.
+        // A leader may have just sent such members, so check them before the poll stores them.
         self.identity.check_voters(self.node.membership())?;
         self.run_periodic_duties(now)
     }
@@ -357,6 +407,7 @@ impl Driver {
             results,
             admin_requests,
         } = turn;
+
         let has_completions = !completions.is_empty();
         for completion in completions.drain(..) {
             match completion {
@@ -395,9 +446,9 @@ impl Driver {
         Ok(())
     }
 
-    /// Tells the node how far the state machine is, and returns whether that is news.
+    /// If the state machine has applied more entries, tells the node so and returns true.
     fn step_applied(&mut self, now: Moment) -> bool {
-        // If the thread has ended, its failure is in the inbox.
+        // An error means that the apply thread has ended. Its failure arrives through the inbox.
         if !self.applied.has_changed().unwrap_or(false) {
             return false;
         }
@@ -420,27 +471,32 @@ impl Driver {
         if now >= self.state.sweep_due {
             self.stop_if_younger_lineage()?;
         }
-        // The losses of other lineages end when the node learns which one it has joined.
+        // The status shows the last entry that this node's disk has lost. Until the node knows its
+        // lineage, the losses in all lineages count, so the value can fall later.
         self.publisher.lost = self.publisher.lost.min(self.node.lost());
+
         self.poll_bootstrap(now)?;
         self.schedule_campaign();
         if now >= self.node.deadline() {
             let was_leader = self.is_leader();
             self.node.step(now, Input::Timer);
-            // Its next turn may be that of its campaign, which is too late for a head start.
+            // A leader that has just stepped down may have to let the others campaign first. The
+            // policy must decide that at once: in the next turn, this node may already campaign.
             if was_leader && !self.is_leader() {
                 self.leadership.check_now(now);
             }
         }
+
         self.record_directory_ids(now);
         self.review_leadership(now);
-        self.schedule_campaign(); // A longer head start moves the next turn.
+        // The review may have postponed this node's campaign, which moves the next turn.
+        self.schedule_campaign();
         self.sweep(now);
         Ok(())
     }
 
-    /// Removes the requests whose callers have given up, updates the members of the links, and logs
-    /// elections that go on.
+    /// Once in each `SWEEP_INTERVAL`: removes the requests whose callers have given up, tells the
+    /// links the current members, and logs if the node still has no leader.
     fn sweep(&mut self, now: Moment) {
         if now < self.state.sweep_due {
             return;
@@ -464,8 +520,11 @@ impl Driver {
         match notice {
             Notice::PeerGone(peer) => self.node.step(now, Input::PeerGone(peer)),
             Notice::PeerConnected(peer) => self.node.step(now, Input::PeerConnected(peer)),
+            // Proposals of a follower, of up to this size, have not reached this node. A leader
+            // then tests its links to the voters.
             Notice::Unreached(bytes) => self.probe_voters(now, bytes),
             Notice::Wake => self.state.sweep_due = now,
+            // Only `quiescence` acts on these notices.
             Notice::Resigned(..) | Notice::LeaderSuspected => {}
         }
     }
@@ -490,6 +549,8 @@ impl Driver {
             compacted,
             events: _,
         } = output;
+
+        // The log.
         if let Some(write) = write.take() {
             if write.truncate_from().is_some() {
                 sim::probe("a follower truncates its log");
@@ -502,10 +563,13 @@ impl Driver {
         }
         let repair = std::mem::take(&mut self.state.repair);
         if let Repair::Entries { after } = repair {
-            // The node submitted all its entries just now, so the log ends with its last entry;
-            // compaction was submitted too, so the log begins after the node's base.
+            // A damaged segment is written again from the node's memory. That is possible here,
+            // because the write and the compaction above make the log on disk match the node's:
+            // it ends with the node's last entry, and needs no entry up to the node's base.
             self.wal.rewrite(entries_after(&self.node, after));
         }
+
+        // The peers, and the callers that wait for an outcome.
         for envelope in messages.drain(..) {
             node_facts::report_in(group, || node_facts::sent(&self.node, &envelope));
             outbox.push(envelope);
@@ -520,7 +584,10 @@ impl Driver {
             self.state.changes.on_outcome(outcome);
         }
         self.snapshots.dispatch_chunk_jobs(chunks, incoming);
-        // A single initial member has an id before it knows whether it may bootstrap the group.
+
+        // The state machine. If this node is the only initial member of a host's group, it has a
+        // cluster id before it knows whether it may bootstrap the group. So during that bootstrap,
+        // the state machine gets the id only with its first entries or snapshot.
         if self.group_bootstrap.is_none() || restore.is_some() || !committed.is_empty() {
             self.apply.propagate_cluster_id(&self.node);
         }
@@ -543,13 +610,15 @@ impl Driver {
             self.state.confirmations.on_outcome(&outcome);
             self.state.reads.on_outcome(outcome, self.state.applied);
         }
-        // After everything that was just pushed, so the snapshot reflects it.
+
+        // A snapshot begins last, so that it includes the entries that were just pushed.
         self.begin_snapshot_if_due();
         self.dispatch_events(now);
     }
 
-    /// Makes snapshots yield to the writes and reads in the node's output. A node that has drained
-    /// serves nobody, although it still follows its leader.
+    /// Tells the snapshot threads if the node's output has writes or reads, so that those threads
+    /// pause in favor of the requests. A stopping node that has drained reports none: it still
+    /// follows its leader, but serves no caller.
     fn report_traffic(&self) {
         let Output { write, committed, reads, .. } = &self.state.output.node;
         let has_requests = write.is_some() || !committed.is_empty() || !reads.is_empty();
@@ -558,6 +627,7 @@ impl Driver {
         }
     }
 
+    /// Passes the node's events to each part of the driver that follows them.
     fn dispatch_events(&mut self, now: Moment) {
         for event in self.state.output.node.events.drain(..) {
             let settled = &mut self.state.are_members_settled;
@@ -570,6 +640,7 @@ impl Driver {
             );
             match event {
                 Event::Role { leader, .. } => {
+                    // The random number is jitter for this node's next campaign.
                     self.leadership.on_role(now, leader, raft_env::random() as u8);
                     self.publisher.set_voters(self.leadership.voters());
                 }
@@ -580,8 +651,12 @@ impl Driver {
                 Event::TransferFailed { .. } => self.leadership.on_transfer_failed(),
                 _ => {}
             }
-            // In this order, so that the caller of a transfer finds the new leader published.
+
+            // The publisher comes before `transfer`, which answers the caller of a leadership
+            // transfer. That caller then finds the new leader in the status.
             self.publisher.on_event(&event);
+            // Idle followers have no election timer, so they must be told when this node has
+            // ceased to lead.
             if let Some(quiescence) = &mut self.quiescence
                 && let Some(ended_term) = quiescence.on_event(now, &event, self.node.membership())
             {

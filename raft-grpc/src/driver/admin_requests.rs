@@ -1,4 +1,12 @@
 //! Admin requests in the driver: membership changes, leadership transfers and snapshots.
+//!
+//! Each request comes with a channel for its answer. A request that cannot begin is refused at
+//! once, with an `OrderError` (*order* is the public word for an admin request). Otherwise the
+//! channel is registered, and gets its answer when the work ends. A failed send is ignored, because
+//! it only means that the caller has given up.
+//!
+//! The membership in the log records the *directory id* of each member: the random id of its data
+//! directory, which tells the member from a node that has lost its disk.
 
 use raft_core::{
     ChangeRefusal, Consistency, Instant as Moment, LogPosition, NodeId, ReadId, RoleKind, Status,
@@ -18,8 +26,8 @@ impl Driver {
         match request {
             AdminRequest::Change(edit, answer) => match self.begin_change(now, &edit) {
                 Ok(change) => {
-                    // Even if the node is a member already: the leader that first got the address
-                    // may be gone.
+                    // The address is kept even if the learner is a member already, because the
+                    // leader that first got the address may be gone.
                     if let MembershipEdit::AddLearner { id, address, metadata } = &edit {
                         self.identity.book.set_operator_address(*id, address, metadata);
                     }
@@ -53,8 +61,12 @@ impl Driver {
         }
     }
 
-    /// Purges the log: rewrites it from the older snapshot on, so that the files with earlier
-    /// entries are deleted. Then answers whether it was possible.
+    /// Erases old entries from the disk, for example because they contain a secret.
+    ///
+    /// The store keeps two snapshots, and the log reaches back to the older one. This rewrites the
+    /// log from that snapshot on, so that the files with earlier entries are deleted. It also
+    /// deletes the damaged files that a start has set aside. The answer is `false` if the disk
+    /// could not do that, and the caller then tries again.
     fn purge_log(&mut self, now: Moment, answer: AdminResponder<bool>) {
         let held = self.wal.snapshots().held();
         let [.., older, _] = &held[..] else {
@@ -62,11 +74,16 @@ impl Driver {
             let _ = answer.send(Err(why)); // The caller may have given up.
             return;
         };
-        // In memory, the node may keep more entries for its peers.
+
+        // This compacts only the log on disk. In memory, the node may keep more for its peers.
         self.wal.compact(older.base.clone());
-        // The log must have all entries of the node, and begin after its base.
+        // The rewrite takes its entries from the node. The poll submits the node's pending write
+        // and compaction first, so that the log on disk matches the node's.
         self.poll_node(now);
         let entries = entries_after(&self.node, older.index());
+
+        // While the node lacks entries that its disk has lost, the damaged files may have them.
+        // `remove` then keeps those files.
         let damaged_files = self.wal.set_aside_files();
         let lacks_entries = self.node.last() < self.node.lost();
         self.wal.rewrite_then(entries, move |rewritten| {
@@ -79,7 +96,8 @@ impl Driver {
         });
     }
 
-    /// Takes a round even if a lease holds, so that no admin answer depends on clocks.
+    /// Asks a majority to confirm that this node leads, by means of a linearizable read. A lease
+    /// would save the round trip, but no answer to an operator should depend on clocks.
     fn begin_confirmation(&mut self, now: Moment) -> Result<ReadId, OrderError> {
         if !self.is_leader() {
             return Err(OrderError::NotLeader { leader: self.node.leader() });
@@ -87,6 +105,8 @@ impl Driver {
         self.node.read(now, Consistency::Linearizable).map_err(|_too_many| OrderError::Busy)
     }
 
+    /// Begins a change of members, and returns the position of its entry. Returns `None` if the
+    /// committed members are already as requested.
     fn begin_change(
         &mut self,
         now: Moment,
@@ -96,9 +116,11 @@ impl Driver {
         if status.role != RoleKind::Leader {
             return Err(OrderError::NotLeader { leader: status.leader });
         }
+
         if let MembershipEdit::AddLearner { id, ref address, .. } = *edit
             && !status.membership.contains(id)
         {
+            // A peer that is no member was removed, and the leader still replicates to it.
             if status.peers.iter().any(|peer| peer.id == id) {
                 return Err(OrderError::Leaving(id));
             }
@@ -106,8 +128,11 @@ impl Driver {
                 return Err(OrderError::AddressInUse(member));
             }
         }
+
+        // The target is `None` if the members are already as requested.
         let target = target_membership(&status.membership, edit);
-        // A request that would change nothing needs no condition.
+        // A request can demand that the members have not changed since the index `as_of`. That
+        // condition does not matter if the request would change nothing.
         let changes_nothing = target == Ok(None);
         if !changes_nothing
             && let Some(as_of) = edit.as_of()
@@ -116,28 +141,32 @@ impl Driver {
             return Err(ChangeRefusal::Stale { actual: status.membership_index }.into());
         }
         let target = target?;
-        // Before the wait for a learner, which cannot help.
+        // A node that is configured to bootstrap alone must remain the only voter. This check comes
+        // first, so that the caller does not wait in vain for a learner to catch up.
         if let Some(target) = &target {
             self.identity.check_voters(target)?;
         }
+
         let mut promotes = false;
         let mut lacks_directory = false;
         for id in edit.promoted_learners(&status.membership) {
             promotes = true;
-            // Uses the node's current status: the last published one may be older than the learner.
+            // The status is the node's current one. The published one may predate the learner.
             check_caught_up(&status, id)?;
-            // A node votes only if its own log has its directory, so the directory is recorded
-            // first.
+            // A node votes only if its own log has its directory id, so that id must be recorded
+            // before the promotion.
             if status.membership.directory(id).is_none() {
                 lacks_directory = true;
             }
         }
         let has_ids_to_record = || self.with_directory_ids(&status.membership) != status.membership;
         if lacks_directory || (promotes && has_ids_to_record()) {
+            // Record the ids first, in a change of their own. The caller can try again after it.
             self.state.naming_due = now;
             self.record_directory_ids(now);
             return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());
         }
+
         // If the members are already as requested, that counts only once they are committed.
         let settled = status.commit >= status.membership_index && !status.membership.is_joint();
         let index = status.membership_index;

@@ -1,9 +1,15 @@
-//! A follower that is behind: the limits of its memory, and what it says when it cannot catch up.
+//! Limits the memory of a follower that is behind, and warns if that follower cannot catch up.
 //!
-//! Committed entries stay in memory until they are applied, so a follower with too many takes no more
-//! commands. To its leader they seem lost. A restore has a limit of its own: what the follower
-//! refuses meanwhile, the leader may compact, and then one restore would follow the other. That limit
-//! outlasts a quick restore, because the entries that were written during the download arrive later.
+//! Committed entries stay in memory until they are applied. They are the follower's *backlog*. If
+//! the backlog reaches its limit, the follower takes no more commands. To the leader they seem
+//! lost, so it sends them again.
+//!
+//! While the follower restores a snapshot, it applies nothing, and a separate limit applies, which
+//! is usually higher. The leader may compact the entries that the follower refuses meanwhile. The
+//! follower would then need another snapshot, and so on for ever.
+//!
+//! The separate limit still applies for a while after the restore. A restore can be quick, and the
+//! entries that were written during the download of the snapshot arrive only afterwards.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,10 +21,10 @@ use crate::common::saved_state::is_placeholder_snapshot;
 use crate::config::NodeConfig;
 use crate::links::throttle::Throttle;
 
-/// Four times what the state machine gets at once.
+/// The usual limit of the backlog: four times what the node hands to the state machine at once.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
-/// A follower that can catch up needs no more snapshots than these.
+/// A follower that fetches more snapshots than this in a row is warned that it cannot catch up.
 const DOWNLOADS_MAX: u32 = 2;
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
@@ -30,16 +36,16 @@ pub(crate) struct CatchUpThrottle {
     restore_backlog_bytes_max: u64,
     /// The commit index in the last message of a leader.
     leader_commit: LogIndex,
-    /// The end of the last installed snapshot, until it is restored.
+    /// The index of the last installed snapshot, until the state machine has restored it.
     restoring: Option<LogIndex>,
-    /// The leader's commit index at that installation, until it is applied and the backlog has
-    /// drained.
+    /// The leader's commit index when that snapshot was installed. The limit for restores applies
+    /// while this is set: until this index is applied and the backlog has drained.
     goal: Option<LogIndex>,
-    /// How many snapshots the node has begun to fetch since it was last current.
+    /// How many snapshots the node has begun to fetch since it last had all committed entries.
     downloads: u32,
-    /// Whether it has refused entries since then, because its state machine is behind.
+    /// Whether the node has refused entries in that time, because its state machine is behind.
     has_refused: bool,
-    /// The commit index at the start.
+    /// The commit index at the node's start. The node replays its own log up to here.
     replay_end: LogIndex,
     warnings: Throttle,
 }
@@ -62,10 +68,13 @@ impl CatchUpThrottle {
         }
     }
 
-    /// Returns whether the node may receive this message. At its limit, entries lose their commands. The rest
-    /// still passes: as a heartbeat, with the commit index, and with the empty and membership entries before.
+    /// Returns whether the node may receive this message.
     ///
-    /// `queued_bytes` wait for the state machine. They include entries from before an installed snapshot.
+    /// If the backlog is full, an `AppendEntries` is cut off before its first command. The rest
+    /// still passes, because it serves as a heartbeat and has the commit index.
+    ///
+    /// `queued_bytes` is the size of the entries in the state machine's queue. Unlike the backlog,
+    /// it includes the entries from before an installed snapshot.
     pub(super) fn admit(&mut self, node: &Node, queued_bytes: u64, message: &mut Message) -> bool {
         match message {
             Message::AppendEntries { entries, commit, .. } => {
@@ -77,14 +86,17 @@ impl CatchUpThrottle {
                     *entries = entries[..first_command].to_vec().into();
                     self.on_refusal(node);
                 } else if self.goal.is_none() && *commit <= node.last().index {
+                    // The node has caught up.
                     self.downloads = 0;
                     self.has_refused = false;
                 }
                 true
             }
-            // Only by what it has applied can its leader see that the two have different histories.
+            // The node first replays its own log. It reports what it has applied, and only from
+            // that report can the leader see that their committed entries differ.
             Message::InstallSnapshot { .. } if node.status().applied < self.replay_end => false,
-            // It would empty the log, but not the queue of the state machine, which would grow with each one.
+            // A snapshot empties the log, and with it the backlog, but not the state machine's
+            // queue. Without a limit of its own, that queue would grow with each snapshot.
             Message::InstallSnapshot { .. } => {
                 !self.is_full(node) && queued_bytes < BACKLOG_BYTES_MAX as u64 / 2
             }
@@ -92,15 +104,18 @@ impl CatchUpThrottle {
         }
     }
 
+    /// Whether the backlog has reached the limit that applies at the moment.
     fn is_full(&self, node: &Node) -> bool {
         let limit = match (self.restoring, self.goal) {
             (Some(_), _) => self.restore_backlog_bytes_max,
-            // A node with little memory may keep less than usual, but only for the restore's sake.
+            // On a node with little memory, the limit for restores may be below the usual one. Once
+            // the restore itself is over, the higher of the two applies.
             (None, Some(_)) => self.restore_backlog_bytes_max.max(self.backlog_bytes_max),
             (None, None) => self.backlog_bytes_max,
         };
         let backlog = node.unapplied_bytes();
-        // Entries that are shorter than a snapshot are the cheaper way to catch up.
+        // A backlog that is smaller than a snapshot is never full: keeping those entries is a
+        // cheaper way to catch up than fetching a snapshot.
         backlog >= limit && node.status().snapshot.is_none_or(|snapshot| backlog >= snapshot.length)
     }
 
@@ -118,7 +133,9 @@ impl CatchUpThrottle {
 
     pub(super) fn on_download_begun(&mut self, snapshot: SnapshotId) {
         if is_placeholder_snapshot(snapshot) {
-            return; // Requesting it only makes the leader copy its state.
+            // A placeholder has no content, so this is no real download. The request only makes
+            // the leader take a snapshot with a copy of its state.
+            return;
         }
         let SnapshotId { position, length, .. } = snapshot;
         tracing::info!(node = %self.id, "fetches a snapshot as of {position}: {length} bytes");
@@ -145,7 +162,7 @@ impl CatchUpThrottle {
         if self.restoring.is_some_and(|end| applied >= end) {
             self.restoring = None;
         }
-        // Well below the usual limit, so that the next entries do not meet it.
+        // The backlog must be well below the usual limit, or the next entries would reach it.
         let has_drained = || node.unapplied_bytes() <= self.backlog_bytes_max / 2;
         if self.goal.is_some_and(|goal| applied >= goal) && has_drained() {
             self.goal = None;

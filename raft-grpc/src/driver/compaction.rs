@@ -1,4 +1,20 @@
 //! When the driver takes a snapshot, and what it does with the result.
+//!
+//! A snapshot is due when the node or a caller asks for one, when a restart would replay the log
+//! for too long, or for one of these two reasons:
+//!
+//! - **A trim.** The groups of a *host* share one log, whose size has a *budget*. A log that is
+//!   over its budget asks a group to *trim*: to take a snapshot early, and to keep only a given
+//!   number of bytes of entries. The log may *throttle* the group meanwhile, which holds back its
+//!   writes. A leader delays a trim for a peer that still needs the entries, and has those entries
+//!   *exempted* from the budget.
+//! - **A copy for a peer.** A state machine with files of its own usually only syncs them, and the
+//!   snapshot is a *marker* without content. A peer that requests a marker needs another snapshot,
+//!   with a *copy* of the state.
+//!
+//! After a start, a typed state machine checks that the *replay* of the log gives the same state as
+//! before. No snapshot begins until that check is done. If the state differs, snapshots fail until
+//! an operator *accepts* the replay.
 
 use std::time::Duration;
 
@@ -15,8 +31,9 @@ use crate::inbox::worker_result::WorkerResult;
 use crate::snapshot_failure::SnapshotFailure;
 use crate::unfit::Unfit;
 
-/// How long the budget may hold writes back for the sake of a peer. That is enough for the peer's
-/// exemption to take effect, and leaves the snapshot most of the second that such a peer may cost.
+/// How long a trim waits for a peer while the group is throttled. This is long enough for the
+/// exemption to take effect. A slow peer should hold writes back for at most a second, and most of
+/// that second is left for the snapshot.
 const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
 
 /// The reasons for the next snapshot, and for the one in progress.
@@ -26,16 +43,17 @@ pub(super) struct CompactionTriggers {
     is_due: bool,
     /// Whether the next snapshot accepts a replay that differs.
     accepts_replay: bool,
-    /// Whether the snapshot in progress is for the budget of the host.
+    /// Whether the snapshot in progress is part of a trim.
     is_trimming: bool,
     /// The index of the snapshot with which the last trim ended, or 0 for none.
     trimmed_at: LogIndex,
-    /// The bytes of the log that do not count against that budget.
+    /// How many bytes of this group's entries do not count against the budget.
     exempt_bytes: u64,
+    /// Since when the group has been throttled without a break.
     throttled_since: Option<Moment>,
     /// Whether the budget has held writes back for so long that a trim must wait for no peer.
     is_trim_urgent: bool,
-    /// The end of the backoff, if the last turn has left a due snapshot waiting for it.
+    /// When the backoff after a failed snapshot ends. Set only while a due snapshot waits for that.
     pub(super) retry_due: Option<Instant>,
     /// The callers that wait for the snapshot in progress, and those that wait for the next.
     callers: Vec<AdminResponder<SnapshotId>>,
@@ -49,7 +67,7 @@ impl CompactionTriggers {
 
     pub(super) fn request_snapshot_for(&mut self, caller: AdminResponder<SnapshotId>) {
         self.is_due = true;
-        // While a snapshot is in progress, requests whose callers have given up must not accumulate.
+        // Requests whose callers have given up must not accumulate during a long snapshot.
         self.next_callers.retain(|waiting| !waiting.is_closed());
         self.next_callers.push(caller);
     }
@@ -69,7 +87,9 @@ impl CompactionTriggers {
         }
     }
 
-    /// Whether an idle group needs turns, because a trim waits for a peer.
+    /// Whether the driver must keep a timer although its group has no work: entries are exempted
+    /// for a peer, or a requested trim has not begun. A trim that waits for the backoff needs no
+    /// such timer, because `retry_due` wakes the driver.
     pub(super) fn needs_timer(&self, wal: &Wal) -> bool {
         self.exempt_bytes > 0
             || (wal.trim_request().is_some() && !self.is_trimming && self.retry_due.is_none())
@@ -91,7 +111,7 @@ impl Driver {
         if !compaction.is_due {
             return;
         }
-        // A caller does not wait for the backoff, because it may have fixed the cause of the failure.
+        // A caller does not wait for the backoff: it may have fixed the cause of the failure.
         if backoff_end.is_some() && compaction.next_callers.is_empty() {
             compaction.retry_due = backoff_end;
             return;
@@ -120,6 +140,7 @@ impl Driver {
     ) -> Result<(), Fatal> {
         match result {
             WorkerResult::Captured(index, capture) => self.snapshots.on_captured(index, capture),
+            // The state machine's sync has not reached the snapshot's index, so a marker won't do.
             WorkerResult::SyncFellShort => self.snapshots.capture_copy(&self.apply),
             WorkerResult::SnapshotTaken(outcome) => self.on_snapshot_ended(now, outcome),
             WorkerResult::ChunkRead(order, bytes) => {
@@ -157,15 +178,18 @@ impl Driver {
         self.finish_trim();
     }
 
-    /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
+    /// Starts to write a captured state as soon as that is possible, and checks whether another
+    /// snapshot is due.
     pub(super) fn advance_snapshots(&mut self, now: Moment) {
         let is_discarded = !self.snapshots.start_writing(&self.node, &self.apply);
         if is_discarded {
+            // No snapshot is possible at the captured index. The callers get the newest one.
             self.requests.link.end_accepting(false);
             let newest = self.node.status().snapshot;
             self.state.compaction.answer_callers(newest.ok_or("there is nothing to keep yet"));
             self.finish_trim();
         }
+
         self.compact_after_start();
         self.serve_state_copy_requests(now);
         self.exempt_entries_for_peers();
@@ -182,8 +206,11 @@ impl Driver {
         self.peer_lags().map(|(_, bytes)| bytes).max().unwrap_or(0)
     }
 
-    /// The bytes that each peer lacks. One that says that it cannot store them does not count. One
-    /// whose state machine is behind does: it may be restoring the snapshot that they follow.
+    /// How many bytes of entries each peer lacks.
+    ///
+    /// A peer is left out if it reports that it cannot store or receive entries, which makes it
+    /// `unfit` to lead. A peer whose state machine is behind does count: it may be restoring a
+    /// snapshot, and will need the entries after that snapshot.
     pub(super) fn peer_lags(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stuck = move |id| {
             let voter = self.leadership.voters().find(|voter| voter.id == id);
@@ -195,29 +222,34 @@ impl Driver {
         self.node.peer_lag_bytes().filter(move |(id, _)| !is_stuck(*id))
     }
 
-    /// For a peer that catches up, the log may exceed the budget by the size of the snapshot. The peer
-    /// would otherwise need one snapshot after the other, for ever.
+    /// Exempts the entries that a peer lacks from the budget, up to the size of the snapshot.
+    /// Without that, a peer that catches up could need one snapshot after the other, for ever.
     fn exempt_entries_for_peers(&mut self) {
         let is_asked = self.wal.trim_request().is_some();
         if !is_asked && self.state.compaction.exempt_bytes == 0 {
             return;
         }
         let snapshot_bytes = self.node.status().snapshot.map_or(0, |it| it.length);
-        // The entries are there until the trim is done, also if no peer needs them any more.
+        // The exemption does not shrink while a trim is requested. Its entries stay in the log
+        // until the trim is done, even if no peer needs them any more.
         let kept = if is_asked { self.state.compaction.exempt_bytes } else { 0 };
         self.state.compaction.exempt_bytes = self.catch_up_bytes().max(kept).min(snapshot_bytes);
         self.wal.exempt_from_budget(self.state.compaction.exempt_bytes);
     }
 
-    /// A trim waits for a peer that would lose entries by it, but not at the price of an outage.
+    /// Whether to begin a requested trim. A trim waits while it would drop entries that a peer
+    /// lacks, unless the group has been throttled for too long.
     fn should_trim(&self) -> bool {
         let Some(kept_bytes) = self.wal.trim_request() else { return false };
-        // Until more entries are applied, another trim frees little or nothing. It would lengthen the
-        // log's backoff, which then outlasts the wait for those entries.
+
+        // If nothing was applied since the last trim, another one frees little or nothing, and the
+        // log then backs off for longer before its next request. So if entries are still to be
+        // applied, waiting for them is quicker.
         let applied = self.state.applied;
         if applied == self.state.compaction.trimmed_at && self.node.status().last.index > applied {
             return false;
         }
+
         let lacking = self.catch_up_bytes();
         let keeps_what_peers_lack = lacking <= kept_bytes;
         // The exemption is at most the size of the snapshot. A peer that lacks more than that has
@@ -226,7 +258,8 @@ impl Driver {
         keeps_what_peers_lack || is_snapshot_cheaper || self.state.compaction.is_trim_urgent
     }
 
-    /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
+    /// Call this when a snapshot has ended, with or without success. If that snapshot was part of a
+    /// trim, compacts the node's log, and tells the shared log which entries it may drop.
     fn finish_trim(&mut self) {
         let was_trimming = std::mem::take(&mut self.state.compaction.is_trimming);
         if was_trimming && let Some(kept_bytes) = self.wal.trim_request() {
@@ -237,7 +270,8 @@ impl Driver {
         }
     }
 
-    /// Has the state copied for peers that have requested a snapshot without content.
+    /// Serves the peers that have requested a marker: makes a snapshot with a copy due, or answers
+    /// their requests.
     fn serve_state_copy_requests(&mut self, now: Moment) {
         if !self.snapshots.is_copy_requested() {
             return;
@@ -248,7 +282,8 @@ impl Driver {
             self.state.compaction.is_due = true;
             return;
         }
-        // They learn that the requested snapshot is gone, and ask again when the leader offers one.
+        // The newest snapshot is no marker any more, or a copy has failed recently. The peers are
+        // told that the requested snapshot is gone, and ask again at the leader's next offer.
         for order in self.snapshots.take_copy_requests() {
             self.node.step(now, Input::ChunkRead { order, bytes: None });
         }

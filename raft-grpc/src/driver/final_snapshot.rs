@@ -1,7 +1,15 @@
-//! The snapshot that a typed state machine takes at a graceful stop, **so that the next release does
-//! not apply what this one has applied.** The node learns of it only at its next start, and then
-//! keeps as much of the log as it might have without it.
-//! So the stop compacts nothing that a follower or a change feed still needs.
+//! The snapshot at a graceful stop. Only a node with a typed state machine (the `typed` layer of
+//! this crate) takes it.
+//!
+//! The next start may run a new release of the application, which could apply the same commands
+//! differently. **With this snapshot, the next release does not apply what this one has applied.**
+//!
+//! The Raft node is not told of the snapshot, so the stop compacts nothing that a follower or a
+//! change feed still needs. The node finds the snapshot at its next start, and then keeps as much
+//! of the log as it might have kept without that snapshot.
+//!
+//! After a start, a typed state machine checks that the replay of the log gives the same state as
+//! before. Until the replay is `Trusted`, this file neither takes a snapshot nor compacts the log.
 
 use raft_core::{Instant as Moment, LogIndex, SnapshotId};
 use tokio::sync::oneshot;
@@ -10,13 +18,16 @@ use super::Driver;
 use crate::common::state_link::Replay;
 use crate::inbox::admin::OrderError;
 
-/// Each wait for entries ends after one grace period. Capturing and writing the state have no limit:
-/// their time grows with the state, and a supervisor has its own.
+/// The stage of the final snapshot.
+///
+/// Each wait for entries ends after `shutdown_grace`. Capturing and writing the state have no time
+/// limit: their time grows with the state, and the supervisor of the process has its own limit.
 #[derive(Debug)]
 pub(super) enum FinalSnapshot {
-    /// The state machine applies the log up to here. A follower learns late that the last
-    /// acknowledged entries are committed.
+    /// The node waits until this index, the end of its log, is applied. The commit index would not
+    /// do, because a follower learns late that the last acknowledged entries are committed.
     Applying(LogIndex),
+    /// The snapshot is requested, and its outcome arrives here.
     Writing(oneshot::Receiver<Result<SnapshotId, OrderError>>),
 }
 
@@ -31,7 +42,9 @@ impl Driver {
         match &mut self.state.final_snapshot {
             None => self.begin_stage(now, FinalSnapshot::Applying(status.last.index)),
             Some(FinalSnapshot::Applying(last)) => {
+                // Without a leader, no further entry is committed.
                 let end = if status.leader.is_some() { *last } else { status.commit.min(*last) };
+                // After a restore, the state may be ahead of the applied index that the driver has.
                 let restored = self.requests.link.restored_at();
                 if self.state.applied.max(restored) < end && !is_late {
                     return false;
@@ -62,8 +75,11 @@ impl Driver {
         }
     }
 
-    /// The node compacts only after a snapshot that it has seen taken, and asks for one only when the
-    /// log has grown enough since the newest. With frequent restarts, neither would ever happen.
+    /// Compacts the log once after a start.
+    ///
+    /// By itself, the node compacts only when it is told of a new snapshot. And it asks for a
+    /// snapshot only when the log has grown enough since the newest one. With frequent restarts, a
+    /// final snapshot always comes first, so the node would never compact.
     pub(super) fn compact_after_start(&mut self) {
         if let Some(bytes) = self.bytes_kept_at_start
             && self.has_typed_state_machine()
@@ -82,9 +98,11 @@ impl Driver {
         matches!(self.state.final_snapshot, Some(FinalSnapshot::Writing(_)))
     }
 
-    /// Returns false if it has waited too long for entries.
+    /// Keeps the requested snapshot going. Returns false if the snapshot has waited too long for
+    /// its entries to be applied and stored.
     fn advance_final_snapshot(&mut self, now: Moment) -> bool {
-        // The drain may have ended without a handover, and a leader that stops takes no writes.
+        // This node may still lead, if the earlier steps of the stop ended without a handover. A
+        // leader that stops takes no writes, so it tries again to hand over.
         if self.hand_over_to_eligible_voter(now) {
             self.poll_node(now);
         }
@@ -99,13 +117,15 @@ impl Driver {
         }
     }
 
+    /// Enters the stage with a new grace period, and returns the same as `poll_final_snapshot`.
     fn begin_stage(&mut self, now: Moment, stage: FinalSnapshot) -> bool {
         self.state.final_snapshot = Some(stage);
         self.state.give_up_at = Some(now.after(self.shutdown_grace));
         self.poll_final_snapshot(now)
     }
 
-    /// A release that has changed nothing writes nothing, so the previous one can still start.
+    /// Whether an entry after the newest snapshot has changed the state. If none has, this release
+    /// writes no snapshot, so that the previous release can still start on the same data.
     fn needs_final_snapshot(&self) -> bool {
         let link = &self.requests.link;
         let newest = self.node.status().snapshot.map_or(LogIndex(0), |it| it.position.index);

@@ -1,11 +1,20 @@
-//! Handling of a full log disk: the node continues everything that needs no more space.
+//! Decides which commands the log has room for. Without room, the node continues everything that
+//! needs no more space.
 //!
-//! Writes become durable in order, so a vote after commands that wait for space would wait too, and
-//! delay an election. So the log gets only commands that certainly fit, and the last space is
-//! reserved for votes. A leader refuses proposals and [hands over](super::leadership).
-//! A follower drops messages with commands: to the leader they seem lost, so it
-//! sends few of them, and heartbeats still arrive. Both serve reads. When there is space again,
-//! writes resume automatically.
+//! Writes become durable in order. If commands waited for space, a vote behind them would wait too,
+//! and delay an election. So the log gets only commands that certainly fit, and the last space is
+//! reserved for votes.
+//!
+//! The log can lack room for three reasons:
+//!
+//! - **The next segment is not ready.** The log writes into preallocated files, its *segments*.
+//!   Proposals and messages wait until the next one is prepared.
+//! - **The group is throttled.** The groups of a *host* share one log, whose size has a *budget*.
+//!   The log can hold a group back until that group has dropped entries. Proposals wait.
+//! - **The disk is full.** A leader refuses proposals and [hands over](super::leadership). A
+//!   follower drops messages with commands. To the leader they seem lost, so it sends few of them,
+//!   and heartbeats still arrive. Leader and follower both serve reads, and writes resume by
+//!   themselves when there is space again.
 
 use std::task::Waker;
 
@@ -20,7 +29,8 @@ const BATCH_BYTES: u64 = 1024;
 /// The size of an entry without its command: the header of its record, and padding.
 const ENTRY_BYTES: u64 = 56;
 
-/// The free space of the log.
+/// The free space of the log. The driver reads it at the beginning of each *turn*, in which it
+/// handles one batch of input, and subtracts what it admits during that turn.
 #[derive(Debug, Default)]
 pub(crate) struct LogSpace {
     is_full: bool,
@@ -49,9 +59,14 @@ impl LogSpace {
         self.room = room;
     }
 
-    /// Whether proposals should wait in their queue for room. `unfit` is this node's verdict.
+    /// Whether proposals should wait in their queue for room.
+    ///
+    /// The leadership policy says when the wait has become too long. `unfit` is its reason why this
+    /// node should not lead, which is `LogBudget` after seconds of throttling. `is_segment_overdue`
+    /// says that the next segment has taken too long.
     pub(crate) fn delays_proposals(&self, unfit: Option<Unfit>, is_segment_overdue: bool) -> bool {
-        // After a long wait, they get the next leader, the room that is left, or a refusal.
+        // After a long wait, the proposals are let through. Each one then fits into the room that
+        // is left, is sent to the next leader, or is refused.
         let has_waited_long =
             if self.is_throttled { unfit == Some(Unfit::LogBudget) } else { is_segment_overdue };
         self.is_low_on_space() && !has_waited_long
@@ -62,19 +77,20 @@ impl LogSpace {
         self.is_low_on_space() && !self.is_throttled
     }
 
-    /// Whether the log waits for its next segment or for the budget. False if the disk is full: then
-    /// proposals are refused.
+    /// Whether the log waits for its next segment, or is throttled. False if the disk is full,
+    /// because proposals do not wait then: they are refused.
     fn is_low_on_space(&self) -> bool {
         !self.is_full() && self.room < self.normal_batch_bytes_max()
     }
 
-    /// If a turn ends without room, asks for another one as soon as there is some, or the disk is full.
+    /// Call this at the end of a turn. If the log is low on space, `waker` is woken as soon as
+    /// there is room again, or the disk turns out to be full.
     pub(crate) fn wake_on_room(&self, wal: &Wal, waker: &Waker) {
         if !self.is_low_on_space() {
             return;
         }
         wal.wake_on_room(waker.clone());
-        // The log does not tell of room that has come during the turn.
+        // The log wakes only for later changes, so check for those during this turn.
         if wal.space() == Space::Low
             || wal.room_bytes() >= self.normal_batch_bytes_max()
             || wal.segment_bytes() != self.segment_bytes
@@ -88,13 +104,13 @@ impl LogSpace {
         self.is_full
     }
 
-    /// Whether the log has space for these commands.
+    /// Reserves room for these commands. Returns false if they do not fit.
     pub(crate) fn try_reserve_commands(&mut self, commands: &[Bytes]) -> bool {
         let bytes = |command: &Bytes| command.len() as u64 + ENTRY_BYTES;
         self.try_reserve(BATCH_BYTES + commands.iter().map(bytes).sum::<u64>())
     }
 
-    /// Whether the node may receive this message now.
+    /// Reserves room for the entries of this message. Returns false if they do not fit.
     pub(crate) fn try_admit_message(&mut self, envelope: &Envelope) -> bool {
         match needed_bytes(envelope) {
             Some(bytes) => self.try_reserve(bytes),
@@ -108,7 +124,15 @@ impl LogSpace {
             && needed_bytes(envelope).is_some_and(|bytes| self.room_after(bytes).is_none())
     }
 
-    /// Whether a log that the budget holds back must take this message all the same, to be able to shrink.
+    /// Whether a throttled follower must take this message although it has no room. The throttling
+    /// ends only when the log shrinks, and in three cases the log needs new entries to shrink:
+    ///
+    /// - The follower's entries are from an earlier term, and not committed. They are committed
+    ///   only together with the new leader's first entry, and no snapshot can replace them before.
+    /// - The follower is joining: `is_member` says that its log does not list it yet. It can take
+    ///   no snapshot before it has the entry that adds it.
+    /// - The follower has entries that a deposed leader has left: `conflicts` says that its entry
+    ///   at the same index has another term. No snapshot frees those, only their replacement does.
     pub(crate) fn needs_to_shrink(
         &self,
         envelope: &Envelope,
@@ -118,10 +142,7 @@ impl LogSpace {
         let Message::AppendEntries { prev, commit, entries, .. } = &envelope.message else {
             return false;
         };
-        // It is committed only with the entries up to a new leader's first.
         let awaits_commit = *commit <= prev.index && prev.term < envelope.term;
-        // A node that joins can take no snapshot before the entry that adds it. And no snapshot
-        // frees the entries that a deposed leader has left: only their replacement does.
         self.is_throttled
             && !self.is_full
             && (awaits_commit || !is_member() || entries.iter().any(conflicts))
@@ -133,13 +154,14 @@ impl LogSpace {
         true
     }
 
-    /// `None` if a batch of this size does not fit.
+    /// The room that is left after a batch of this size, or `None` if the batch does not fit.
     fn room_after(&self, bytes: u64) -> Option<u64> {
         if self.is_full() {
             return None;
         }
-        // A larger batch may never fit beside the headers and the reserve, so it gets its own
-        // segment.
+        // An unusually large batch might never fit into a segment, beside the headers and the space
+        // for votes. So it is admitted whenever there is any room. It gets a segment of its own,
+        // and takes nothing from `room`.
         if bytes > self.normal_batch_bytes_max() {
             return if self.room > 0 { Some(self.room) } else { None };
         }
@@ -152,8 +174,8 @@ impl LogSpace {
     }
 }
 
-/// `None` for a message without commands: a leader's first entry and membership changes may use the
-/// space reserved for votes.
+/// The room that this message needs in the log. `None` for a message without commands: a leader's
+/// first entry and membership changes may use the space that is reserved for votes.
 fn needed_bytes(envelope: &Envelope) -> Option<u64> {
     let Message::AppendEntries { entries, .. } = &envelope.message else { return None };
     let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));

@@ -1,4 +1,9 @@
-//! Cluster membership: recording the members' directories in the log, and following its changes.
+//! Cluster membership: recording the ids of the members' disks in the log, and keeping the
+//! connections in step with the members.
+//!
+//! Each data directory has a random *directory id*, so a node that has lost its disk returns with
+//! another one. The leader learns these ids from its connections, and records them in a membership
+//! entry, together with the id of the cluster. A member is *named* once the log has its id.
 
 use std::time::Duration;
 
@@ -12,9 +17,9 @@ use crate::links::peer::Links;
 const NAMING_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Driver {
-    /// Records the directories of the members, and the cluster, in the log. From then on every node
-    /// with the log can distinguish a member from one that has lost its disk, and this cluster from
-    /// another. A single node is recorded when it adds others.
+    /// On a leader, records the directory ids and the cluster id that the log lacks. From then on,
+    /// every node with the log can tell a member from a node that has lost its disk, and this
+    /// cluster from another. A cluster of one node records its ids only when it adds a second node.
     pub(super) fn record_directory_ids(&mut self, now: Moment) {
         if now < self.state.naming_due || !self.is_leader() {
             return;
@@ -32,7 +37,8 @@ impl Driver {
         }
     }
 
-    /// Whether the log lacks the id of the cluster, or the directory of one of these members.
+    /// Whether the log lacks the cluster id, or the directory id of a member for which `counts` is
+    /// true. Always false in a cluster of one node.
     pub(super) fn has_unnamed_member(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         let members = self.node.membership();
         let is_unnamed = |id| members.directory(id).is_none() && counts(id);
@@ -46,8 +52,11 @@ impl Driver {
         if !self.identity.is_host() {
             return named;
         }
-        // For its other groups, a host may still have the connection of a learner's dead predecessor,
-        // and get its late acknowledgements.
+
+        // A host runs many groups over the same connections. A new learner may have the node id of
+        // a dead node, whose connection is still open for other groups, and still delivers late
+        // acknowledgements. So a learner is named only once it has entries of this group, and has
+        // answered since it was added.
         let peers = self.node.status().peers;
         let replicates = |id| {
             peers.iter().any(|it| it.id == id && it.match_index.0 > 0)
@@ -59,8 +68,11 @@ impl Driver {
     }
 }
 
-/// Applies a change of members to the connections: which nodes may connect, and which are called.
-/// While the latest members `are_settled`, a commit changes nothing there.
+/// Updates the connections after an event. `identity` decides which nodes may connect to this one,
+/// and `links` decides which nodes this one calls.
+///
+/// `are_settled` remembers whether `identity` knows that the latest members are committed. While
+/// that is so, it need not be told of further commits.
 pub(super) fn update_connections(
     group: GroupId,
     event: &Event,
@@ -82,7 +94,8 @@ pub(super) fn update_connections(
         }
         Event::Role { role, term, .. } => {
             identity.lock_admission().on_term(group, *term);
-            // The next leader may get another address for a newcomer.
+            // An operator gives the leader the address of each new node. A later leader may get
+            // another address for that node, so a follower forgets the given addresses of members.
             if *role == RoleKind::Follower {
                 let members = node.status().membership;
                 identity.book.retain_operator_addresses(|id| !members.contains(id));

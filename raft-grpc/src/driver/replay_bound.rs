@@ -1,8 +1,9 @@
-//! The bound of a restart. **A snapshot is due when the entries since the last one have taken much
-//! longer to apply than that snapshot took.** The core counts only bytes, and a short command may be slow.
+//! Bounds the time that a restart needs to *replay* the entries after the newest snapshot.
 //!
-//! Each group counts its own time. The rule waits for the end of a start's replay, and at a leader
-//! for a follower that catches up.
+//! The Raft node asks for a snapshot by the size of the log alone, but a short command may be slow
+//! to apply. So the driver adds a rule: **a snapshot is due when the entries since the last
+//! snapshot have taken much longer to apply than that snapshot took.** Each group counts its own
+//! time.
 
 use std::time::Duration;
 
@@ -15,13 +16,15 @@ use crate::config::NodeConfig;
 /// A shorter replay is not worth a snapshot. It is also the threshold until a snapshot was timed.
 const REPLAY_MIN: Duration = Duration::from_secs(5);
 
-/// So these snapshots add at most a quarter to the time of applying, or a third with staggering.
+/// A snapshot is due when a replay would take this many times as long as a snapshot. Such snapshots
+/// therefore add at most a quarter to the time of applying, or a third where `threshold` is lowest.
 const REPLAY_PER_SNAPSHOT_TIME: u32 = 4;
 
 #[derive(Debug)]
 pub(crate) struct ReplayBound {
-    /// The commit index at the start.
+    /// The commit index at the node's start. The node replays its log up to here.
     replay_end: LogIndex,
+    /// How many bytes of the entries before a snapshot the log keeps for its peers.
     trailing_bytes_max: u64,
 }
 
@@ -32,20 +35,23 @@ impl ReplayBound {
 }
 
 impl Driver {
+    /// Whether a snapshot is due by the rule of this file, and nothing speaks against one now.
     pub(super) fn is_replay_too_long(&self) -> bool {
         let snapshot_time = self.apply.times.last_capture() + self.snapshots.last_write_time();
         let voters = self.node.membership().voters();
         let id = self.publisher.id();
         self.apply.times.replay() >= threshold(snapshot_time, voters, id)
-            // One in progress resets the time with its capture.
+            // A snapshot in progress resets the replay time when it captures the state.
             && self.snapshots.is_idle()
-            // A snapshot would slow down the start that it is too late to shorten.
+            // During the replay of a start, a snapshot would only slow that start down.
             && self.state.applied >= self.replay_bound.replay_end
+            // The node keeps its log until it knows that the replay has given the right state.
             && self.requests.link.replay() == Replay::Trusted
             && !self.has_peer_that_catches_up()
     }
 
-    /// Whether a snapshot could take from a peer the entries or the snapshot that it fetches.
+    /// Whether a new snapshot would set a peer back, by dropping entries that the peer lacks, or by
+    /// replacing the snapshot that the peer is fetching.
     fn has_peer_that_catches_up(&self) -> bool {
         let peers = self.node.status().peers;
         let fetches_snapshot =
@@ -57,7 +63,10 @@ impl Driver {
     }
 }
 
-/// All voters apply alike, so each lowers the threshold by another part of less than a quarter.
+/// The replay time from which a snapshot is due on the node `id`.
+///
+/// All voters apply the same entries, so with one threshold they would all take their snapshots at
+/// once. Each voter therefore lowers the threshold by a different amount, less than a quarter.
 fn threshold(snapshot_time: Duration, voters: &[NodeId], id: NodeId) -> Duration {
     let whole = (snapshot_time * REPLAY_PER_SNAPSHOT_TIME).max(REPLAY_MIN);
     match voters.iter().position(|voter| *voter == id) {

@@ -45,6 +45,7 @@ impl Driver {
         }
     }
 
+    /// Proposes the commands together. Each has one waiter, paired with the proposal's size.
     fn propose_batch(&mut self, now: Moment, commands: Vec<Bytes>, waiters: Vec<(Waiter, u64)>) {
         match self.try_propose(now, commands) {
             Ok(proposed) => {
@@ -59,6 +60,7 @@ impl Driver {
         }
     }
 
+    /// Appends the commands to the leader's log, or returns why none of them was appended.
     fn try_propose(
         &mut self,
         now: Moment,
@@ -76,6 +78,9 @@ impl Driver {
         if leads && sim::buggify("the leader is busy", 10) {
             return Err(NotApplied::Busy.into());
         }
+
+        // A command may be a slice of a large network buffer, and would keep all of that buffer in
+        // memory while it is in the log. So the commands are copied into buffers that fit.
         pack_commands(&mut commands, |command| Some(command));
         let refused = match self.node.propose(now, self.links.time.now(), commands) {
             Ok(proposed) => return Ok(proposed),
@@ -85,8 +90,8 @@ impl Driver {
             ProposeRefusal::NotLeader { hint } => ProposalFailure::NotLeader { hint },
             ProposeRefusal::Transferring { to } => ProposalFailure::NotLeader { hint: Some(to) },
             ProposeRefusal::Busy { .. } => NotApplied::Busy.into(),
-            // A reason that a later core adds: the command is in no log, so the caller looks for
-            // the leader.
+            // A later version of raft-core may add reasons. A refused command is in no log, so the
+            // caller can safely look for the leader and try again.
             _ => ProposalFailure::NotLeader { hint: None },
         })
     }
@@ -100,6 +105,7 @@ impl Driver {
             let waiters = queued.drain(..).map(|read| read.waiter).collect();
             return answer_reads(waiters, Err(ReadFailure::Busy));
         }
+
         let (mut linearizable, mut lease) = (Vec::new(), Vec::new());
         for Read { consistency, waiter } in queued.drain(..) {
             match consistency {
@@ -113,6 +119,7 @@ impl Driver {
                 }
             }
         }
+
         let requests = [(Consistency::Lease, lease), (Consistency::Linearizable, linearizable)];
         for (consistency, waiters) in requests {
             if waiters.is_empty() {

@@ -12,7 +12,8 @@ use crate::common::state_link::StateLink;
 use crate::error::{Fatal, catch_panic, is_disk_full_error};
 use crate::telemetry::node_facts::{self, Fact};
 
-/// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
+/// Builds a new state from a snapshot in the store. The current `state` stays as it is. Fails if
+/// `stopping` is set meanwhile.
 pub(super) fn restore<S: StateMachine>(
     state: &S,
     store: &SnapshotStore,
@@ -22,6 +23,7 @@ pub(super) fn restore<S: StateMachine>(
 ) -> Result<S, Fatal> {
     let position = snapshot.base.position;
     let refuse = |error| Fatal::Restore { position, error };
+    // A placeholder has no content. It only says that the state is in the state machine's files.
     saved_state::reject_placeholder_snapshot(snapshot.id())?;
     let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
     let mut reader = CancellableReader { reader, stopping, failed: false };
@@ -33,6 +35,7 @@ pub(super) fn restore<S: StateMachine>(
         }
         Err(error) => return Err(refuse(error)),
     };
+
     if reader.failed {
         // The state machine has read only a part of the snapshot and takes it for the whole.
         return Err(refuse("a read failed, and the state machine took that for the end".into()));
@@ -46,7 +49,7 @@ pub(super) fn restore<S: StateMachine>(
 struct CancellableReader<'a, R> {
     reader: R,
     stopping: Option<&'a AtomicBool>,
-    /// A read has failed, for whatever reason.
+    /// Whether a read has failed. An interrupted read does not count, because it can be repeated.
     failed: bool,
 }
 

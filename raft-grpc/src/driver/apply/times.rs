@@ -1,9 +1,12 @@
-//! How long the state machine works. Waits for its lock do not count: a replay has none.
+//! How long the state machine takes to apply entries, and to capture its state for a snapshot. The
+//! driver takes a snapshot when replaying the log at a restart would take too long.
+//!
+//! Waits for the state machine's lock do not count, because a replay has no such waits.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Both are in nanoseconds.
+/// The measured times, in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct ApplyTimes {
     replay: AtomicU64,
@@ -11,7 +14,8 @@ pub(crate) struct ApplyTimes {
 }
 
 impl ApplyTimes {
-    /// The time of all entries since the last capture or restore. A start would take it again.
+    /// The time spent on applying entries since the last capture or restore. A restart would need
+    /// that time again to replay them.
     pub(crate) fn replay(&self) -> Duration {
         Duration::from_nanos(self.replay.load(Ordering::Relaxed))
     }

@@ -8,14 +8,17 @@ use tokio::time::Instant;
 /// The shortest pause and the longest.
 pub(super) type BackoffBounds = RangeInclusive<Duration>;
 
-/// Room can come at any moment, so these are no longer than the log's own pauses between trims.
+/// After the disk had no room. Room can come at any moment, so these pauses are short: no longer
+/// than those with which a shared log repeats its request that a group drop entries.
 pub(super) const AFTER_DISK: BackoffBounds = Duration::from_millis(100)..=Duration::from_secs(30);
 
-/// A state machine that keeps failing usually needs a new release, whose start ends the pause.
+/// After an error of the state machine. If that error persists, the fix is usually a new release.
+/// Long pauses do no harm then, because the restart ends them.
 pub(super) const AFTER_STATE_MACHINE: BackoffBounds =
     Duration::from_millis(100)..=Duration::from_mins(5);
 
-/// The copy of a state on disk is large, and no write waits for it.
+/// After a failed copy of an on-disk state for a peer. These pauses are long, because such a copy
+/// is large, and no write waits for it.
 pub(super) const AFTER_COPY_FOR_PEER: BackoffBounds =
     Duration::from_secs(5)..=Duration::from_mins(5);
 

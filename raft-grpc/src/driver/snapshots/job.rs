@@ -1,4 +1,7 @@
 //! Writing one snapshot, on a thread of the pool.
+//!
+//! Usually the file gets a *copy* of the state. A state machine with files of its own can *sync*
+//! them instead, and the snapshot file then gets only the bytes of `MARKER`.
 
 use std::io::{self, BufWriter, Write as _};
 use std::sync::Arc;
@@ -36,14 +39,17 @@ pub(super) struct SnapshotJob {
 }
 
 impl SnapshotJob {
+    /// Writes the snapshot, and returns the result for the driver. An error stops the node.
     pub(super) fn run(self, captured: SnapshotSource) -> Result<WorkerResult, Fatal> {
         let started = Instant::now();
         let position = self.base.position;
         let is_copy = captured.is_copy();
+
         match captured.into_content(position.index) {
             Ok(Some(content)) => {
                 self.write(content, is_copy, started).map(WorkerResult::SnapshotTaken)
             }
+            // The sync has not reached the snapshot's index. The driver then asks for a copy.
             Ok(None) => Ok(WorkerResult::SyncFellShort),
             Err(error) if error.is_disk_full() => {
                 tracing::warn!(node = %self.id, "no snapshot as of {position}, and the log grows: {error}");
@@ -53,6 +59,8 @@ impl SnapshotJob {
         }
     }
 
+    /// Writes the file. `Err` stops the node. After `Ok(Err(_))` the node keeps its log, and tries
+    /// again later.
     fn write(
         self,
         capture: Capture,
@@ -61,6 +69,8 @@ impl SnapshotJob {
     ) -> Result<SnapshotResult, Fatal> {
         let Self { id, store, base, cancelled, traffic, seconds } = self;
         let position = base.position;
+
+        // The outer error is that of the store, and the inner one that of the state machine.
         let written = store.create(base).and_then(|writer| {
             let mut out = CancellableWriter {
                 writer,
@@ -71,14 +81,20 @@ impl SnapshotJob {
             };
             let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &mut out);
             let outcome = capture.write(&mut buffered).and_then(|()| buffered.flush());
-            // After an error the buffered rest must not be written.
+            // A dropped `BufWriter` writes what it still holds, which must not happen after an
+            // error. Taking it apart avoids that.
             let _unwanted = buffered.into_parts();
+
+            // A failure of the store or a cancellation also makes the capture fail, so these two
+            // causes come first.
             let CancellableWriter { writer, store_error, first_bytes, .. } = out;
             match (store_error, outcome) {
                 (Some(error), _) => Err(error),
                 (None, _) if cancelled.load(Ordering::Relaxed) => {
                     Ok(Err(SnapshotFailure::state_machine(STOPPING)))
                 }
+                // A file with only `MARKER` means that the state is on the state machine's own
+                // disk. A copy with these very bytes would be taken for that, and never restored.
                 (None, Ok(())) if is_copy && first_bytes == MARKER => {
                     let error = "the state machine wrote what only this library may write";
                     tracing::error!(node = %id, "no snapshot: {error}");
@@ -91,6 +107,7 @@ impl SnapshotJob {
                 }
             }
         });
+
         match written {
             Ok(Ok(snapshot)) => {
                 let length = snapshot.length;
@@ -115,7 +132,7 @@ struct CancellableWriter<'a> {
     writer: SnapshotWriter,
     /// The store's error, which has more detail than an [`io::Error`].
     store_error: Option<WalError>,
-    /// The first bytes: one more than [`MARKER`] has.
+    /// Up to one byte more than [`MARKER`] has, so that content which only begins like it differs.
     first_bytes: Vec<u8>,
     cancelled: &'a AtomicBool,
     pacer: WritePacer,
@@ -126,8 +143,10 @@ impl io::Write for CancellableWriter<'_> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(io::Error::other(STOPPING));
         }
+
         let room = MARKER.len() + 1 - self.first_bytes.len();
         self.first_bytes.extend(bytes.iter().take(room));
+
         match self.writer.write(bytes) {
             Ok(()) => {
                 self.pacer.throttle(self.cancelled);

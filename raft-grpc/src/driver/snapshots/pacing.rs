@@ -1,4 +1,4 @@
-//! Pauses of the snapshot threads, which leave the disk, the processor and the network to requests.
+//! The snapshot threads pause, to leave the disk, the CPU and the network to the clients' requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,8 @@ use crate::common::traffic::{Traffic, TrafficWatch};
 /// How long a thread writes a snapshot before it pauses.
 const WORK_AT_ONCE: Duration = Duration::from_millis(2);
 
-/// A write that took longer has hung, not worked, and the log may be waiting for this snapshot.
+/// The longest pause. A stretch of work that took longer was stalled rather than busy. An equally
+/// long pause would only delay the snapshot, which the log may need in order to shrink.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Gives requests half of the time while a snapshot is written, but only if there are any.
@@ -27,7 +28,8 @@ impl WritePacer {
         Self { traffic: traffic.watch(), worked_since: Instant::now() }
     }
 
-    /// Pauses for as long as it has worked, if a request has come since the last stretch of work.
+    /// Call this after each write. At the end of a stretch of work, it pauses for as long as the
+    /// stretch took, if a request has arrived since the previous stretch.
     pub(super) fn throttle(&mut self, cancelled: &AtomicBool) {
         let worked = self.worked_since.elapsed();
         if worked < WORK_AT_ONCE {
@@ -43,7 +45,7 @@ impl WritePacer {
 /// Limits the rate of reading snapshots for other nodes, so that disk and network stay usable.
 pub(super) struct ChunkRateLimit {
     bytes_per_second_max: u64,
-    /// When the bytes read so far are within the rate.
+    /// The time at which the chunks so far would be done at the maximum rate.
     free_at: Instant,
     cancelled: Arc<AtomicBool>,
 }
@@ -53,6 +55,7 @@ impl ChunkRateLimit {
         Self { bytes_per_second_max, free_at: Instant::now(), cancelled }
     }
 
+    /// Waits until the earlier chunks are within the rate. These `bytes` delay only the next chunk.
     pub(super) fn throttle(&mut self, bytes: u64) {
         let now = Instant::now();
         let wait = self.free_at.saturating_duration_since(now);
