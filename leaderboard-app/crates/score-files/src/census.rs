@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use leaderboard_app_state::spelling::to_nfc;
 use leaderboard_app_state::types::NAME_BYTES_MAX;
 
-use super::columns::{Columns, JOINED_MAX, LISTED_MAX, OPTIONS};
+use super::columns::{Columns, JOINED_MAX, LISTED_MAX, OF_PLAYER, OF_SCORE, OPTIONS};
 use super::headings::is_rank;
 use super::quoted;
 use super::record::Record;
@@ -40,7 +40,9 @@ pub(crate) struct Census {
 impl Census {
     pub(crate) fn observe(&mut self, record: &Record) {
         let width = self.cells.len().max(record.cells.len());
-        self.is_partial |= (self.rows + 1) * width > CELLS_MAX;
+        if (self.rows + 1) * width > CELLS_MAX {
+            self.is_partial = true;
+        }
         if self.is_partial {
             return;
         }
@@ -53,7 +55,9 @@ impl Census {
             let composed = to_nfc(text);
             let text = composed.as_ref().map_or(text, |it| it.as_str());
             column.resize(self.rows, 0);
-            column.push(text.bytes().fold(0, extend_hash) | LENGTH.min(text.len() as u64));
+            let hash = text.bytes().fold(0, extend_hash);
+            let length = LENGTH.min(text.len() as u64);
+            column.push(hash | length);
         }
         self.rows += 1;
         if self.rows <= SHOWN_ROWS {
@@ -104,7 +108,10 @@ impl Census {
     /// `parts` with each of the two columns that tell most rows apart, and with one more if that is not enough.
     pub(crate) fn completions(&self, columns: &Columns, parts: &[usize]) -> Vec<Vec<usize>> {
         let mut best = self.extensions(columns, parts);
-        best.extend(best.first().and_then(|it| self.extensions(columns, it).into_iter().next()));
+        if let Some(first) = best.first() {
+            let longer = self.extensions(columns, first).into_iter().next();
+            best.extend(longer);
+        }
         best
     }
 
@@ -114,7 +121,8 @@ impl Census {
             return Vec::new();
         }
         // While the score is a question, its first candidate may be the start number.
-        let taken = [(!columns.is_open[1]).then_some(columns.score), columns.metadata];
+        let score = if columns.is_open[OF_SCORE] { None } else { Some(columns.score) };
+        let taken = [score, columns.metadata];
         let mut found = Vec::new();
         for at in
             (0..self.cells.len()).filter(|at| !parts.contains(at) && !taken.contains(&Some(*at)))
@@ -124,11 +132,13 @@ impl Census {
             if players > before && columns.can_join(&joined) {
                 // Among equals, a start number names a person better than a rank or an age does.
                 let has_ranks = columns.names.get(at).is_some_and(|it| is_rank(it));
-                found.push((Reverse(players), has_ranks, Reverse(self.players(&[at])), joined));
+                let variety = self.players(&[at]);
+                let best_first = (Reverse(players), has_ranks, Reverse(variety));
+                found.push((best_first, joined));
             }
         }
         found.sort_unstable();
-        found.into_iter().take(2).map(|it| it.3).collect()
+        found.into_iter().take(2).map(|(_, joined)| joined).collect()
     }
 
     /// The rows that the counts are about.
@@ -141,10 +151,10 @@ impl Census {
     pub(crate) fn offer_players(&self, columns: &Columns, answers: &[Vec<usize>]) -> String {
         let mut listed: Vec<&[usize]> = Vec::new();
         for parts in answers.iter().filter(|it| columns.can_join(it)) {
-            if !listed
-                .iter()
-                .any(|it| it.len() == parts.len() && it.iter().all(|at| parts.contains(at)))
-            {
+            let has_same_columns = |other: &&[usize]| {
+                other.len() == parts.len() && other.iter().all(|at| parts.contains(at))
+            };
+            if !listed.iter().any(has_same_columns) {
                 listed.push(parts);
             }
         }
@@ -153,10 +163,10 @@ impl Census {
             0 => String::new(),
             _ => format!(" gives {} in {}", counted(self.players(parts), "player"), self.extent()),
         };
-        listed.into_iter().map(|it| self.line(columns, 0, it, &count(it))).collect()
+        listed.into_iter().map(|it| self.line(columns, OF_PLAYER, it, &count(it))).collect()
     }
 
-    fn line(&self, columns: &Columns, part: usize, parts: &[usize], remark: &str) -> String {
+    fn line(&self, columns: &Columns, role: usize, parts: &[usize], remark: &str) -> String {
         let show = |row: &Record| {
             let cells = parts.iter().filter_map(|at| Some(row.cells.get(*at)?.as_name()));
             format!(" {}", quoted(cells.collect::<Vec<_>>().join(" ").trim()))
@@ -164,7 +174,7 @@ impl Census {
         let cells = self.first_rows.iter().map(show).collect::<Vec<_>>().join(",");
         let colon = if cells.is_empty() { "" } else { ":" };
         let numbers = parts.iter().map(|at| (at + 1).to_string()).collect::<Vec<_>>().join("+");
-        let (option, name) = (OPTIONS[part], columns.joined_name(parts));
+        let (option, name) = (OPTIONS[role], columns.joined_name(parts));
         format!("\n  {option} {name}{remark} (column {numbers}{colon}{cells})")
     }
 
@@ -184,8 +194,8 @@ impl Census {
         });
         let mut questions = Vec::new();
         // The page can only choose among the answers, so one of them joins candidates.
-        let variety = |pair: &&[usize]| Reverse(pair.chunks(1).map(|it| self.players(it)).min());
-        if let Some(pair) = players.windows(2).min_by_key(variety) {
+        let least_variety = |pair: &[usize]| pair.iter().map(|at| self.players(&[*at])).min();
+        if let Some(pair) = players.windows(2).min_by_key(|pair| Reverse(least_variety(pair))) {
             let mut answers: Vec<_> = players.chunks(1).chain([pair]).map(Vec::from).collect();
             answers.extend(self.completions(columns, pair));
             let lines = self.offer_players(columns, &answers);
@@ -196,7 +206,7 @@ impl Census {
         if scores.len() > 1 {
             let round = |at| if needs_rounding(at) { " --round" } else { "" };
             let lines: String =
-                scores.chunks(1).map(|it| self.line(columns, 1, it, round(it[0]))).collect();
+                scores.chunks(1).map(|it| self.line(columns, OF_SCORE, it, round(it[0]))).collect();
             questions.push(format!("several columns could have the score; choose one:{lines}"));
         }
         questions.join("\nAlso, ")
@@ -205,7 +215,9 @@ impl Census {
 
 /// The question for a file whose rows cannot be read before it is answered.
 pub(crate) fn question_without_rows(columns: &Columns) -> String {
-    Census::default().question(columns, [0, 1].map(|part| columns.candidates(part)), |_| false)
+    let candidates = [columns.candidates(OF_PLAYER), columns.candidates(OF_SCORE)];
+    let needs_rounding = |_| false;
+    Census::default().question(columns, candidates, needs_rounding)
 }
 
 fn counted(count: usize, noun: &str) -> String {

@@ -12,6 +12,12 @@ use super::quoted;
 use super::record::Record;
 use crate::offer::Quoting;
 
+/// The index of the player's entry in a pair such as `Columns::rivals`.
+pub(crate) const OF_PLAYER: usize = 0;
+
+/// The index of the score's entry in such a pair.
+pub(crate) const OF_SCORE: usize = 1;
+
 pub(crate) const OPTIONS: [&str; 2] = ["--player-column", "--score-column"];
 
 /// How many columns a message lists.
@@ -78,6 +84,13 @@ struct ColumnSelector {
     number: Option<usize>,
 }
 
+/// The columns that an option or a known name points to, for the player or for the score.
+struct Found {
+    columns: Vec<usize>,
+    /// The index of their group in `PLAYER` or `SCORE`. Chosen columns count as the clearest group.
+    group: usize,
+}
+
 impl ColumnSelection {
     pub(crate) fn from_options(options: &Options) -> Self {
         let choice = |text: &str| ColumnSelector {
@@ -95,24 +108,21 @@ impl ColumnSelection {
 
     /// For the player and the score: the chosen columns, or else all with the clearest kind of name
     /// that occurs; and the group of that name.
-    fn find(
-        &self,
-        names: &[String],
-        plain: &[String],
-        width: usize,
-    ) -> [Option<(Vec<usize>, usize)>; 2] {
+    fn find(&self, names: &[String], plain: &[String], width: usize) -> [Option<Found>; 2] {
         let find = |wanted: &[ColumnSelector], known: &[&[&str]]| {
             if !wanted.is_empty() {
-                return Some((
-                    wanted.iter().map(|it| it.find(plain, width)).collect::<Option<_>>()?,
-                    0,
-                ));
+                let columns =
+                    wanted.iter().map(|it| it.find(plain, width)).collect::<Option<_>>()?;
+                return Some(Found { columns, group: 0 });
             }
-            known.iter().zip(0..).find_map(|(group, rank)| {
-                let found: Vec<_> =
-                    (0..plain.len()).filter(|at| group.contains(&&*plain[*at])).collect();
-                (!found.is_empty()).then_some((found, rank))
-            })
+            for (group, members) in known.iter().enumerate() {
+                let columns: Vec<_> =
+                    (0..plain.len()).filter(|at| members.contains(&&*plain[*at])).collect();
+                if !columns.is_empty() {
+                    return Some(Found { columns, group });
+                }
+            }
+            None
         };
         // The name of one column may have a plus sign too.
         let whole = self.player.as_ref().and_then(|it| names.get(it.find(plain, width)?));
@@ -124,7 +134,9 @@ impl ColumnSelection {
 
 impl ColumnSelector {
     fn find(&self, plain: &[String], width: usize) -> Option<usize> {
-        plain.iter().position(|name| *name == self.name).or(self.number.filter(|at| *at < width))
+        let by_name = plain.iter().position(|name| *name == self.name);
+        let by_number = self.number.filter(|at| *at < width);
+        by_name.or(by_number)
     }
 }
 
@@ -140,23 +152,27 @@ impl Columns {
         chosen: &ColumnSelection,
     ) -> Result<Self, ColumnError> {
         let plain = normalize_names(names);
-        let [player, score] = chosen.find(names, &plain, names.len());
-        let ((players, group), (scores, score_group)) =
-            player.zip(score).ok_or(ColumnError::NotFound)?;
+        let [Some(for_player), Some(for_score)] = chosen.find(names, &plain, names.len()) else {
+            return Err(ColumnError::NotFound);
+        };
+        let Found { columns: players, group } = for_player;
+        let Found { columns: scores, group: score_group } = for_score;
         let mut columns = Self::with_names(names.to_vec(), chosen.quoting);
         let (player, score) = (players[0], scores[0]);
-        let rivals = if chosen.player.is_some() { &players[..1] } else { &players };
-        if rivals.len() > 1 || scores.len() > 1 {
-            let rivals = [rivals[1..].to_vec(), scores[1..].to_vec()];
+        let alternatives = if chosen.player.is_some() { &players[..1] } else { &players };
+        if alternatives.len() > 1 || scores.len() > 1 {
+            let rivals = [alternatives[1..].to_vec(), scores[1..].to_vec()];
             let tied = Self { player, score, rivals, is_tied: [true; 2], ..columns };
             return Err(ColumnError::Ambiguous(Box::new(tied)));
         }
         if players.contains(&score) {
             return Err(ColumnError::NotFound);
         }
-        (columns.player, columns.score, columns.player_rest) =
-            (player, score, players[1..].to_vec());
-        columns.find_companions(&plain, chosen.player.is_none() && group < IDS);
+        columns.player = player;
+        columns.score = score;
+        columns.player_rest = players[1..].to_vec();
+        let may_have_namesakes = chosen.player.is_none() && group < IDS;
+        columns.find_companions(&plain, may_have_namesakes);
         let others = || (0..plain.len()).filter(|at| *at != score && !players.contains(at));
         let is_weak = [group >= WEAK, score_group >= WEAK_SCORES];
         let is_rival = |at: &usize| {
@@ -167,7 +183,10 @@ impl Columns {
         let mut rivals: [Vec<_>; 2] =
             is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect());
         // Beside a total, points may be those of the last round.
-        rivals[1].extend(others().filter(|at| score_group == 1 && plain[*at] == "total"));
+        let is_named_like_points = score_group == 1;
+        if is_named_like_points {
+            rivals[OF_SCORE].extend(others().filter(|at| plain[*at] == "total"));
+        }
         Ok(Self { is_weak, rivals, ..columns })
     }
 
@@ -178,18 +197,20 @@ impl Columns {
         options: &'a Options,
         width: usize,
     ) -> Result<[Vec<usize>; 2], &'a str> {
-        let settle = |found: Option<(Vec<usize>, usize)>, wanted: Option<&'a str>, weak| match (
-            found, wanted,
-        ) {
-            (Some((all, group)), _) if wanted.is_some() || all.len() == 1 && group < weak => {
-                Ok(all)
-            }
-            // Without a header, no name can be wrong.
-            (None, Some(it)) if !self.names.is_empty() || it.starts_with(char::is_numeric) => {
-                Err(it)
-            }
-            _ => Ok(Vec::new()),
-        };
+        let settle =
+            |found: Option<Found>, wanted: Option<&'a str>, first_weak_group| match (found, wanted)
+            {
+                (Some(chosen), Some(_)) => Ok(chosen.columns),
+                (Some(Found { columns, group }), None) => {
+                    let is_clear = columns.len() == 1 && group < first_weak_group;
+                    Ok(if is_clear { columns } else { Vec::new() })
+                }
+                (None, Some(missing)) => {
+                    let is_wrong = !self.names.is_empty() || missing.starts_with(char::is_numeric);
+                    if is_wrong { Err(missing) } else { Ok(Vec::new()) }
+                }
+                (None, None) => Ok(Vec::new()),
+            };
         let plain = normalize_names(&self.names);
         let [player, score] =
             ColumnSelection::from_options(options).find(&self.names, &plain, width);
@@ -229,9 +250,10 @@ impl Columns {
     }
 
     pub(crate) fn add_rival_scores(&mut self, columns: Vec<usize>) {
-        self.rivals[1].extend(columns);
-        self.rivals[1].sort_unstable();
-        self.rivals[1].dedup();
+        let rivals = &mut self.rivals[OF_SCORE];
+        rivals.extend(columns);
+        rivals.sort_unstable();
+        rivals.dedup();
     }
 
     /// Whether no row is refused because it lacks a part of this join.
@@ -272,15 +294,19 @@ impl Columns {
         let usable = |at: &usize| {
             let (name, own) = (self.names.get(*at)?, &plain[*at]);
             let is_unique = !own.is_empty() && plain.iter().filter(|it| *it == own).count() == 1;
-            let is_number = name.len() != 4 && name.parse::<usize>().is_ok();
+            let may_be_year = name.len() == 4;
+            let is_number = !may_be_year && name.parse::<usize>().is_ok();
             let splits = columns.len() > 1 && name.contains('+');
             (is_unique && !is_number && !splits).then_some(&**name)
         };
         let names = columns.iter().map(usable).collect::<Option<Vec<_>>>().map(|it| it.join("+"));
-        // With a leading dash, the name would be read as another option.
-        match names.filter(|it| !it.starts_with('-') && quoted(it) == format!("\"{it}\"")) {
-            Some(names) => self.quoting.value(&names),
-            None => columns.iter().map(|at| (at + 1).to_string()).collect::<Vec<_>>().join("+"),
+        let is_quoted_unchanged = |text: &str| quoted(text) == format!("\"{text}\"");
+        match names {
+            // With a leading dash, the name would be read as another option.
+            Some(names) if !names.starts_with('-') && is_quoted_unchanged(&names) => {
+                self.quoting.value(&names)
+            }
+            _ => columns.iter().map(|at| (at + 1).to_string()).collect::<Vec<_>>().join("+"),
         }
     }
 
@@ -292,7 +318,8 @@ impl Columns {
 
     /// The candidates for the player, or the score, in ascending order.
     pub(crate) fn candidates(&self, part: usize) -> Vec<usize> {
-        let mut all = [&self.rivals[part][..], &[[self.player, self.score][part]]].concat();
+        let taken = if part == OF_PLAYER { self.player } else { self.score };
+        let mut all = [&self.rivals[part][..], &[taken]].concat();
         all.sort_unstable();
         all
     }
@@ -314,7 +341,7 @@ impl Columns {
         };
         let own = self.headings.get_or_init(|| headings(&self.names));
         let is_name = |cell: &String| {
-            is_after_gap && is_known_column(cell) || Some(normalize_name(cell)) == own[0]
+            is_after_gap && is_known_column(cell) || Some(normalize_name(cell)) == own[OF_PLAYER]
         };
         let filled = cells.iter().filter(|cell| !cell.is_empty());
         filled.clone().count() > 1 && filled.clone().any(is_name) && headings(cells) != *own
@@ -381,10 +408,12 @@ pub(crate) fn list_names<T: AsRef<str>>(names: &[T], options: &Options) -> Strin
 /// Asks for the columns, with an example that leaves out what was given.
 pub(crate) fn choose_columns(options: &Options) -> String {
     let given = [&options.player_column, &options.score_column];
-    let example: Vec<_> = (OPTIONS.iter().zip(["1", "2"]).zip(given))
-        .filter(|((_, number), given)| given.as_deref() != Some(number))
-        .map(|((option, number), _)| format!("{option} {number}"))
-        .collect();
+    let mut example = Vec::new();
+    for (part, number) in [(OF_PLAYER, "1"), (OF_SCORE, "2")] {
+        if given[part].as_deref() != Some(number) {
+            example.push(format!("{} {number}", OPTIONS[part]));
+        }
+    }
     match &*example {
         [] => "choose others by name or number".to_owned(),
         _ => format!("choose them by name or number, as in {}", example.join(" ")),

@@ -18,32 +18,42 @@ pub(crate) fn format_name(separator: u8) -> String {
     }
 }
 
+/// The beginning of a file, cut into cells at one of the separators that it may have.
+pub(crate) struct Split {
+    pub separator: u8,
+    pub records: Vec<Record>,
+}
+
+impl Split {
+    pub(crate) fn splits_most_lines(&self) -> bool {
+        2 * self.records.iter().filter(|it| it.cells.len() > 1).count() > self.records.len()
+    }
+}
+
 /// The first records for each separator that the file may have.
-pub(crate) fn separator_candidates(head: &[u8], options: &Options) -> Vec<(u8, Vec<Record>)> {
-    let separators = match declared_separator(head) {
-        _ if options.separator.is_some() => {
-            let given = options.separator.iter().flat_map(|it| it.text().bytes());
-            given.filter(|byte| b",;\t|".contains(byte)).collect()
-        }
-        Some(separator) => vec![separator],
-        None if options.format == Some(Format::Tsv) => vec![b'\t'],
-        None => vec![b',', b';', b'\t', b'|'],
+pub(crate) fn separator_candidates(head: &[u8], options: &Options) -> Vec<Split> {
+    let separators = if let Some(given) = options.separator {
+        given.text().bytes().filter(|byte| b",;\t|".contains(byte)).collect()
+    } else if let Some(declared) = declared_separator(head) {
+        vec![declared]
+    } else if options.format == Some(Format::Tsv) {
+        vec![b'\t']
+    } else {
+        vec![b',', b';', b'\t', b'|']
     };
-    let records = |separator| (separator, first_records(head, separator, options));
-    let mut candidates: Vec<_> = separators.into_iter().map(records).collect();
-    // Those that split most lines come first, a comma after them: it may be in names or numbers.
-    let splits_most = |records: &[Record]| {
-        2 * records.iter().filter(|it| it.cells.len() > 1).count() > records.len()
-    };
-    candidates.sort_by_key(|(separator, records)| *separator == b',' || !splits_most(records));
+    let split = |separator| Split { separator, records: first_records(head, separator, options) };
+    let mut candidates: Vec<_> = separators.into_iter().map(split).collect();
+    let comes_later = |split: &Split| split.separator == b',' || !split.splits_most_lines();
+    candidates.sort_by_key(comes_later);
     candidates
 }
 
 /// The separator in a first line `sep=;`, which Excel writes and reads.
 fn declared_separator(head: &[u8]) -> Option<u8> {
     let (begin, rest) = head.split_at_checked(4)?;
-    let separator = rest.first().filter(|byte| b",;\t|: ".contains(byte));
-    separator.filter(|_| begin.eq_ignore_ascii_case(b"sep=")).copied()
+    let separator = *rest.first()?;
+    let is_declared = begin.eq_ignore_ascii_case(b"sep=") && b",;\t|: ".contains(&separator);
+    if is_declared { Some(separator) } else { None }
 }
 
 /// The first records that are not blank.
@@ -71,30 +81,48 @@ pub(crate) fn next_record<R: Read>(
         let cells = whole.split(char::from(separator)).map(cell).take(COLUMNS_MAX + 1).collect();
         return to_record(line, cells);
     }
+    record_byte_by_byte(text, separator, line)
+}
+
+/// Reads the record that begins in `line`. Unlike the short way above, this understands quotes.
+fn record_byte_by_byte<R: Read>(
+    text: &mut TextReader<R>,
+    separator: u8,
+    line: u64,
+) -> Result<Option<Record>, RowError> {
     let mut cells = Vec::new();
+    let mut bytes_left = ITEM_BYTES_MAX;
     let mut bytes = Vec::new();
-    let mut left = ITEM_BYTES_MAX;
-    // Whether the cell has quotes, whether they are open, and where they were closed.
-    let (mut is_quoted, mut is_open, mut closed) = (false, false, 0);
+    let mut is_quoted = false;
+    let mut is_in_quotes = false;
+    let mut closed_at = 0;
     // Whether the cell has only spaces so far, so that a quote may still open it.
     let mut may_open = true;
     loop {
         let next = text.next_byte()?;
-        left -= 1;
-        if left == 0 || next.is_none() && is_open {
-            let why =
-                if is_open { "a quotation mark in it is not closed" } else { "it is too long" };
+        bytes_left -= 1;
+        if bytes_left == 0 || next.is_none() && is_in_quotes {
+            let why = if is_in_quotes {
+                "a quotation mark in it is not closed"
+            } else {
+                "it is too long"
+            };
             return fatal_error(line, why);
         }
         match next {
-            Some(b'"') if is_open => match text.peek()? {
+            Some(b'"') if is_in_quotes => match text.peek()? {
                 Some(b'"') => bytes.extend(text.next_byte()?),
-                _ => (is_open, closed) = (false, bytes.len()),
+                _ => {
+                    is_in_quotes = false;
+                    closed_at = bytes.len();
+                }
             },
-            Some(byte) if is_open => bytes.push(byte),
+            Some(byte) if is_in_quotes => bytes.push(byte),
             Some(b'"') if may_open => {
                 bytes.clear();
-                (is_quoted, is_open, may_open) = (true, true, false);
+                is_quoted = true;
+                is_in_quotes = true;
+                may_open = false;
             }
             Some(byte) if byte != separator && byte != b'\n' && byte != b'\r' => {
                 may_open &= byte == b' ';
@@ -102,9 +130,9 @@ pub(crate) fn next_record<R: Read>(
             }
             end => {
                 // The closing quote may be between the bytes of a character.
-                let after = if is_quoted { bytes.split_off(closed) } else { Vec::new() };
-                let (cell, after) =
-                    (decode_utf8(line, std::mem::take(&mut bytes))?, decode_utf8(line, after)?);
+                let after = if is_quoted { bytes.split_off(closed_at) } else { Vec::new() };
+                let cell = decode_utf8(line, std::mem::take(&mut bytes))?;
+                let after = decode_utf8(line, after)?;
                 // Spaces count in quotes only.
                 let cell = match is_quoted {
                     true => cell + after.trim_end(),
@@ -112,7 +140,8 @@ pub(crate) fn next_record<R: Read>(
                 };
                 let kind = if is_quoted { CellKind::Quoted } else { CellKind::Text };
                 cells.push(Cell { text: cell, kind, is_aggregate: false });
-                (is_quoted, may_open) = (false, true);
+                is_quoted = false;
+                may_open = true;
                 if end == Some(b'\r') && text.peek()? == Some(b'\n') {
                     text.next_byte()?;
                 }

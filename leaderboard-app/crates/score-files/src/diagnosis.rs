@@ -1,6 +1,7 @@
 //! Why no players and scores are found in a file. An option is advised only if it finds some.
 
 use super::columns::choose_columns;
+use super::csv::Split;
 use super::lines::{Lines, ONLY_TWO_CELLS, SEPARATORS, filled_lines};
 use super::options::Options;
 use super::quoted;
@@ -17,23 +18,17 @@ pub(crate) fn first_line(head: &[u8]) -> Option<String> {
 }
 
 /// `splits` has the first records for each separator of a table.
-pub(crate) fn why_no_layout(
-    head: &[u8],
-    splits: &[(u8, Vec<Record>)],
-    options: &Options,
-) -> String {
+pub(crate) fn why_no_layout(head: &[u8], splits: &[Split], options: &Options) -> String {
     let mut first_cells =
-        splits.iter().filter_map(|(_, records)| records.first()).map(|it| &*it.cells);
+        splits.iter().filter_map(|split| split.records.first()).map(|it| &*it.cells);
     let is_all_quoted = first_cells.any(|cells| {
         matches!(cells, [it] if it.kind == CellKind::Quoted && it.text.contains([',', ';', '\t']))
     });
-    let table = splits.iter().find(|(_, records)| {
-        2 * records.iter().filter(|it| it.cells.len() > 1).count() > records.len()
-    });
+    let table = splits.iter().find(|split| split.splits_most_lines());
     // The look at the first records ends at a line that is not UTF-8.
     let or_encoding = if options.encoding.is_none() { OR_ENCODING } else { "" };
 
-    if let Some((_, records)) = table {
+    if let Some(Split { records, .. }) = table {
         no_columns(records, options) + or_encoding
     } else if is_all_quoted {
         format!("{NO_COLUMNS}, because a whole line in quotes is one cell: remove those quotes")

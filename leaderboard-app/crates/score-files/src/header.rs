@@ -1,7 +1,9 @@
 //! The header of a table and its columns, from its first records: by their names, or by their cells.
 
 use super::census::question_without_rows;
-use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_joined};
+use super::columns::{
+    ColumnError, ColumnSelection, Columns, OF_PLAYER, OF_SCORE, list_names, split_joined,
+};
 use super::headings::{
     is_known_column, is_player_name, is_rank_or_id, may_name_players, may_name_scores,
     normalize_name, normalize_names,
@@ -33,7 +35,14 @@ pub(crate) struct Header {
     /// The number of columns.
     pub width: usize,
     /// If it is that of a list of refused rows, the scale of their import.
-    pub refused_list: Option<Option<Scale>>,
+    pub refused_list: Option<RefusedList>,
+}
+
+/// A file in which an earlier import has listed the rows that it refused.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RefusedList {
+    /// The scale of that import, which the listed scores still need.
+    pub scale: Option<Scale>,
 }
 
 impl Header {
@@ -42,24 +51,23 @@ impl Header {
         records: &[Record],
         options: &Options,
     ) -> Result<Option<Self>, RowError> {
-        let (selection, mut unclear) = (ColumnSelection::from_options(options), None);
-        // The most cells of a row above with something in them.
-        let mut most = 1;
+        let selection = ColumnSelection::from_options(options);
+        let mut first_tie = None;
+        let mut most_filled_above = 1;
         for record in records {
             let (line, width, names) = (record.line, record.cells.len(), record.texts());
             // A list of refused rows has its own columns, whatever those of the file were.
             if let refused_list @ Some(_) = refused_list(&names) {
                 let mut columns = Columns::by_position(2, 3);
-                (columns.metadata, columns.names) = (Some(4), names);
+                columns.metadata = Some(4);
+                columns.names = names;
                 return Ok(Some(Self { columns, line, width, refused_list, is_guess: false }));
             }
             let is_by_number = options.player_column.is_some()
                 && options.score_column.is_some()
                 && chosen(options).all(|it| column_by_number(record, it).is_some());
-            match Columns::from_names(
-                &column_names(record, options, record.filled() > most),
-                &selection,
-            ) {
+            let may_be_header = record.filled() > most_filled_above;
+            match Columns::from_names(&column_names(record, options, may_be_header), &selection) {
                 // A title has nothing in the columns with these numbers.
                 Ok(it)
                     if is_by_number
@@ -69,21 +77,24 @@ impl Header {
                     let has_number = record.has_number(columns.score);
                     let is_row =
                         is_by_number && has_number && !is_known_column(&names[columns.player]);
-                    let line = line - u64::from(is_row);
+                    let line = if is_row { line - 1 } else { line };
                     columns.names = if is_row { Vec::new() } else { names };
-                    let is_guess = (is_by_number || has_number) && records[0].line <= line;
+                    let skips_records = records[0].line <= line;
+                    let is_guess = (is_by_number || has_number) && skips_records;
                     return Ok(Some(Self { columns, line, width, is_guess, refused_list: None }));
                 }
-                Err(ColumnError::Ambiguous(tied)) => unclear = unclear.or(Some((line, tied))),
-                Err(ColumnError::NotFound) => {}
+                Err(ColumnError::Ambiguous(tied)) if first_tie.is_none() => {
+                    first_tie = Some((line, tied));
+                }
+                Err(ColumnError::Ambiguous(_) | ColumnError::NotFound) => {}
             }
-            most = most.max(record.filled());
+            most_filled_above = most_filled_above.max(record.filled());
         }
-        let Some((line, tied)) = unclear else { return Ok(None) };
+        let Some((line, tied)) = first_tie else { return Ok(None) };
         // That question also offers the columns whose names say nothing.
         let below = &records[records.partition_point(|it| it.line < line)..];
         match Self::by_content(below, options)? {
-            Some(header) if header.is_open() || options.has_ruled_out() => Ok(Some(header)),
+            Some(header) if header.has_open_choice() || options.has_ruled_out() => Ok(Some(header)),
             _ => fatal_error(line, question_without_rows(&tied)),
         }
     }
@@ -97,8 +108,7 @@ impl Header {
         let Some(first) = heading.or_else(|| records.iter().find(|it| it.filled() > 1)) else {
             return Ok(None);
         };
-        let rows =
-            &records[records.partition_point(|it| heading.is_some() && it.line <= first.line)..];
+        let rows = if heading.is_some() { below_line(records, first.line) } else { records };
         let (width, names) = (first.cells.len(), first.texts());
         // Below a heading such as `Score`, most players may lack a result.
         let is_headed = |at| heading.is_some_and(|heading| may_name_scores(heading.text(at)));
@@ -119,28 +129,28 @@ impl Header {
             );
             fatal_error(first.line, why)
         })?;
-        let mut all = candidates(heading, rows, width, [&player, &score]);
-        for (candidates, ruled_out) in all.iter_mut().zip(&options.ruled_out) {
-            candidates.retain(|at| ruled_out.binary_search(at).is_err());
-        }
-        let pairs =
-            all[0].iter().take(2).flat_map(|one| all[1].iter().map(move |other| (*one, *other)));
-        let Some(first_pair) = pairs.into_iter().find(|(one, other)| one != other) else {
+        let [mut players, mut scores] = candidates(heading, rows, width, [&player, &score]);
+        players.retain(|at| options.ruled_out[OF_PLAYER].binary_search(at).is_err());
+        scores.retain(|at| options.ruled_out[OF_SCORE].binary_search(at).is_err());
+        let Some(pair) = first_pair(&players, &scores) else {
             return fatal_error(first.line, list_names(&names, options));
         };
-        (columns.player, columns.score) = first_pair;
-        all[0].retain(|at| *at != columns.player);
-        all[1].retain(|at| *at != columns.score);
-        (columns.is_open, columns.rivals) = (all.each_ref().map(|it| !it.is_empty()), all);
+        (columns.player, columns.score) = pair;
+        players.retain(|at| *at != columns.player);
+        scores.retain(|at| *at != columns.score);
+        columns.is_open = [!players.is_empty(), !scores.is_empty()];
+        columns.rivals = [players, scores];
         columns.player_rest = player.iter().skip(1).copied().collect();
         // Two unknown words may be a player without a score, who is to be listed as refused.
         let is_header = heading.is_some()
             && (first.filled() > 2
                 || chosen(options).next().is_some()
                 || names.iter().any(|it| is_known_column(it)));
-        columns.names.retain(|_| is_header);
-        let plain = normalize_names(&columns.names);
-        columns.find_companions(&plain, options.player_column.is_none());
+        if !is_header {
+            columns.names.clear();
+        }
+        let may_have_namesakes = options.player_column.is_none();
+        columns.find_companions(&normalize_names(&columns.names), may_have_namesakes);
         Ok(Some(Self {
             columns,
             line: if is_header { first.line } else { 0 },
@@ -149,18 +159,18 @@ impl Header {
         }))
     }
 
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn has_open_choice(&self) -> bool {
         self.columns.is_open.contains(&true)
     }
 
     /// Notes the columns whose cells speak against the heading of the score: times, if the board
     /// expects those, and several columns of numbers over which that heading may be merged.
     pub(crate) fn find_rival_scores(&mut self, records: &[Record], expects_times: bool) {
-        let rows = &records[records.partition_point(|it| it.line <= self.line)..];
+        let rows = below_line(records, self.line);
         let Columns { names, score, .. } = &self.columns;
         // The heading `score` is ours.
         if self.refused_list.is_some()
-            || self.columns.is_open[1]
+            || self.columns.is_open[OF_SCORE]
             || names.get(*score).is_none_or(|it| it == "score")
         {
             return;
@@ -181,7 +191,7 @@ impl Header {
 
     /// Asks if one of the first rows looks like more of a header whose end was guessed.
     pub(crate) fn check_end(&self, records: &[Record]) -> Result<(), RowError> {
-        let rows = &records[records.partition_point(|it| it.line <= self.line)..];
+        let rows = below_line(records, self.line);
         for (at, row) in rows.iter().enumerate().take(DEPTH_MAX).rev() {
             let (name, below) = (row.text(self.columns.player), &rows[at + 1..]);
             let heads_numbers = |at| {
@@ -204,6 +214,21 @@ impl Header {
     }
 }
 
+fn below_line(records: &[Record], line: u64) -> &[Record] {
+    &records[records.partition_point(|it| it.line <= line)..]
+}
+
+/// The first candidates for the player and for the score that are two different columns.
+fn first_pair(players: &[usize], scores: &[usize]) -> Option<(usize, usize)> {
+    // Only one column can fail to have a partner, so two candidates for the player are enough.
+    for player in players.iter().take(2) {
+        if let Some(score) = scores.iter().find(|score| *score != player) {
+            return Some((*player, *score));
+        }
+    }
+    None
+}
+
 /// The columns that can have the player, and the score, where names have not settled that.
 fn candidates(
     heading: Option<&Record>,
@@ -220,7 +245,8 @@ fn candidates(
             && !score.contains(at)
             && rows.iter().any(|it| !it.text(*at).is_empty())
     });
-    let first_text = free.clone().find(|at| !is_numeric(*at)).filter(|_| player.is_empty());
+    let first_text =
+        if player.is_empty() { free.clone().find(|at| !is_numeric(*at)) } else { None };
     // Scores in an unknown notation, or with many gaps, must not leave the choice to another column.
     let may_be_score = |at: &usize| {
         let has_digits = rows.iter().any(|row| row.text(*at).contains(char::is_numeric));
@@ -228,13 +254,16 @@ fn candidates(
     };
     let scores: Vec<_> =
         if score.is_empty() { free.clone().filter(may_be_score).collect() } else { score.to_vec() };
-    // Numbers before the first text may be ids.
     let may_be_player = |at: &usize| {
-        !is_numeric(*at)
-            || Some(*at) < first_text && scores.binary_search(at).is_err() && !is_rank(*at)
-            || may_name_players(name(*at))
+        let is_before_text = first_text.is_some_and(|text| *at < text);
+        let may_have_ids = is_before_text && scores.binary_search(at).is_err() && !is_rank(*at);
+        !is_numeric(*at) || may_have_ids || may_name_players(name(*at))
     };
-    [player.first().map_or_else(|| free.filter(may_be_player).collect(), |at| vec![*at]), scores]
+    let players = match player.first() {
+        Some(settled) => vec![*settled],
+        None => free.filter(may_be_player).collect(),
+    };
+    [players, scores]
 }
 
 fn mostly(rows: &[Record], test: impl Fn(&Record) -> bool) -> bool {
@@ -250,11 +279,15 @@ pub(crate) fn heading(records: &[Record]) -> Option<&Record> {
 
 /// Whether the first column has the ranks 1, 2, 3, perhaps with ties.
 fn counts_rows(rows: &[Record]) -> bool {
-    let ranks = rows.iter().map(|row| row.text(0).trim_end_matches('.').parse::<usize>());
     let mut previous = 1;
-    (1..).zip(ranks).all(|(place, rank)| {
-        rank.ok().is_none_or(|rank| [std::mem::replace(&mut previous, rank), place].contains(&rank))
-    })
+    for (place, row) in (1..).zip(rows) {
+        let Ok(rank) = row.text(0).trim_end_matches('.').parse::<usize>() else { continue };
+        if rank != place && rank != previous {
+            return false;
+        }
+        previous = rank;
+    }
+    true
 }
 
 /// Makes one record of a header of several rows. A column gets the lowest of its headings.
@@ -282,16 +315,25 @@ pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> V
 
 /// Whether `lower` is no part of the header: the options say so, or it has a player.
 fn ends_header(upper: &Record, lower: &Record, options: &Options) -> bool {
-    let replaces = |at: &usize| !["", upper.text(*at)].contains(&lower.text(*at));
+    let replaces = |at: &usize| !is_empty_or_repeats(lower.text(*at), upper.text(*at));
     let names: Vec<_> = chosen(options).collect();
     let is_chosen = |at: usize| names.contains(&upper.text(at));
     let has_player = |at: usize| {
         may_name_players(upper.text(at))
-            && !["", upper.text(at)].contains(&upper.text(at + 1))
+            && !spans_next_column(upper, at)
             && !is_known_column(lower.text(at))
     };
     options.header_lines.is_some_and(|lines| lower.line > lines)
         || (0..upper.cells.len()).filter(replaces).any(|at| is_chosen(at) || has_player(at))
+}
+
+/// Whether the heading in column `at` may be merged with the cell to its right.
+fn spans_next_column(record: &Record, at: usize) -> bool {
+    is_empty_or_repeats(record.text(at + 1), record.text(at))
+}
+
+fn is_empty_or_repeats(text: &str, heading: &str) -> bool {
+    text.is_empty() || text == heading
 }
 
 /// Whether a heading of `upper` spans columns of numbers that have their own headings in `lower`.
@@ -299,7 +341,7 @@ fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
     let mut columns = 0..lower.cells.len();
     let spans = |at: usize| {
         !upper.text(at).is_empty()
-            && ["", upper.text(at)].contains(&upper.text(at + 1))
+            && spans_next_column(upper, at)
             && [at, at + 1].iter().all(|at| {
                 !lower.text(*at).is_empty() && below.iter().any(|row| row.has_number(*at))
             })
@@ -313,7 +355,7 @@ fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
 }
 
 /// If this is the header of a list of refused rows, their scale.
-fn refused_list(names: &[String]) -> Option<Option<Scale>> {
+fn refused_list(names: &[String]) -> Option<RefusedList> {
     let names = match names {
         [others @ .., last] if last == DISPLAY_NAME_COLUMN => others,
         all => all,
@@ -323,7 +365,8 @@ fn refused_list(names: &[String]) -> Option<Option<Scale>> {
         Some((score, scale)) => (score, Some(scale.parse().ok()?)),
         None => (&**score, None),
     };
-    ([&**line, reason, player, score, metadata] == BAD_ROWS_COLUMNS).then_some(scale)
+    let is_list = [&**line, reason, player, score, metadata] == BAD_ROWS_COLUMNS;
+    if is_list { Some(RefusedList { scale }) } else { None }
 }
 
 /// The names and numbers of the chosen columns.
@@ -337,7 +380,8 @@ fn chosen(options: &Options) -> impl Iterator<Item = &str> {
 
 /// The column that was chosen by its number, from 0; `None` if it was not, or there are fewer.
 fn column_by_number(record: &Record, chosen: &str) -> Option<usize> {
-    chosen.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < record.cells.len())
+    let number: usize = chosen.parse().ok()?;
+    if (1..=record.cells.len()).contains(&number) { Some(number - 1) } else { None }
 }
 
 /// The cells, as names of columns. A column that was chosen by its number is called like that; other

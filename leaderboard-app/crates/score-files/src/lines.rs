@@ -37,9 +37,11 @@ impl Lines {
             2 * names.len() > lines.len()
                 && !names.iter().any(|(name, _)| normalize_name(name) == "score")
         };
-        let are_columns_its_own = [(&options.player_column, "1"), (&options.score_column, "2")]
-            .iter()
-            .all(|(chosen, own)| chosen.as_deref().is_none_or(|it| it == *own || is_score_first));
+        let is_player_first = options.player_column.as_deref().is_none_or(|it| it == "1")
+            && options.score_column.as_deref().is_none_or(|it| it == "2");
+        if !is_score_first && !is_player_first {
+            return Vec::new();
+        }
         let mut all: Vec<_> = SEPARATORS
             .into_iter()
             .map(|separator| Self { separator, is_score_first })
@@ -47,11 +49,11 @@ impl Lines {
                 Some(given) => given == it.separator && it.first_split(&head).is_some(),
                 None => options.format.is_none() && fits(it),
             })
-            .filter(|_| are_columns_its_own)
             .collect();
         // The colons of `ada 0:01:08` belong to its time.
-        let has_time =
-            |it: &Self| lines.iter().filter_map(|line| it.split(line)).any(|it| it.1.contains(':'));
+        let has_time = |it: &Self| {
+            lines.iter().filter_map(|line| it.split(line)).any(|(_, score)| score.contains(':'))
+        };
         if options.expects_times
             && all.iter().any(|it| it.separator != Separator::Colon && has_time(it))
         {
@@ -71,15 +73,23 @@ impl Lines {
         let found = SEPARATORS.into_iter().flat_map(both).find(|it| it.has_two_fields(head))?;
         let [player, score] = [&options.player_column, &options.score_column].map(Option::as_deref);
         let separator = format!("--separator {}", found.separator.name());
-        let is_last = !found.is_score_first;
-        let missing = [
-            (options.separator != Some(found.separator), &*separator),
-            (is_last && player.is_some_and(|it| it != "1"), "--player-column 1"),
-            (is_last && score.is_some_and(|it| it != "2"), "--score-column 2"),
-            (!is_last && score != Some("1"), "--score-column 1"),
-        ];
-        let missing: Vec<_> = missing.iter().filter(|it| it.0).map(|it| it.1).collect();
-        (!missing.is_empty()).then(|| found.offer(&missing.join(" "), head))
+        let mut missing = Vec::new();
+        if options.separator != Some(found.separator) {
+            missing.push(&*separator);
+        }
+        if found.is_score_first {
+            if score != Some("1") {
+                missing.push("--score-column 1");
+            }
+        } else {
+            if player.is_some_and(|it| it != "1") {
+                missing.push("--player-column 1");
+            }
+            if score.is_some_and(|it| it != "2") {
+                missing.push("--score-column 2");
+            }
+        }
+        if missing.is_empty() { None } else { Some(found.offer(&missing.join(" "), head)) }
     }
 
     fn first_split(self, head: &str) -> Option<(&str, &str)> {
@@ -96,12 +106,13 @@ impl Lines {
         let separator = self.separator.text();
         let pair = |at: usize| (line[..at].trim(), line[at + separator.len()..].trim());
         let (name, score) = if self.is_score_first {
-            line.find(separator).map(pair).map(|(score, name)| (name, score))?
+            let (score, name) = pair(line.find(separator)?);
+            (name, score)
         } else {
             // A time has up to two colons of its own.
             let most = if self.separator == Separator::Colon { 3 } else { 1 };
-            let last = line.rmatch_indices(separator).take(most).map(|(at, _)| pair(at));
-            last.filter(|(_, score)| is_number(score)).last()?
+            let from_right = line.rmatch_indices(separator).take(most).map(|(at, _)| pair(at));
+            from_right.filter(|(_, score)| is_number(score)).last()?
         };
         let is_other_separator = self.separator == Separator::Space
             && (name.ends_with([':', '=', ',', ';', '|'])

@@ -13,17 +13,20 @@ pub enum Quoting {
 
 impl Quoting {
     pub(crate) fn option(self, name: &str, value: &str) -> String {
-        self.plain(value).map_or_else(|| advice::option(name, value), |it| format!("{name} {it}"))
+        match self.in_double_quotes(value) {
+            Some(quoted) => format!("{name} {quoted}"),
+            None => advice::option(name, value),
+        }
     }
 
     pub(crate) fn value(self, text: &str) -> String {
-        self.plain(text).unwrap_or_else(|| ShellWord(text).to_string())
+        self.in_double_quotes(text).unwrap_or_else(|| ShellWord(text).to_string())
     }
 
     /// The text in double quotes, unless its reader would take that for something else.
-    fn plain(self, text: &str) -> Option<String> {
-        let plain = format!("{text:?}");
-        let is_literal = !text.starts_with('-') && !plain.contains(['$', '`', '!', '\\']);
-        (self == Self::Plain || is_literal).then_some(plain)
+    fn in_double_quotes(self, text: &str) -> Option<String> {
+        let quoted = format!("{text:?}");
+        let is_safe_in_shell = !text.starts_with('-') && !quoted.contains(['$', '`', '!', '\\']);
+        if self == Self::Plain || is_safe_in_shell { Some(quoted) } else { None }
     }
 }

@@ -4,7 +4,7 @@
 //! Scripts rely on which files are a question, so [`PassedOver::speaks_against_guess`] must not grow.
 
 use super::census::Census;
-use super::columns::{Columns, LISTED_MAX};
+use super::columns::{Columns, LISTED_MAX, OF_PLAYER};
 use super::headings::{is_rank, is_start_number, is_trait, may_name_players};
 use super::number::is_number;
 use super::options::Options;
@@ -30,8 +30,8 @@ impl<'a> PassedOver<'a> {
         }
         let is_guess = players.len() > 1 || !may_name_players(found.heading(columns.player));
         let is_offered = |at: &usize| {
-            let was_candidate = options.ruled_out[0].binary_search(at).is_ok()
-                || columns.rivals[0].binary_search(at).is_ok() && found.has_text(*at);
+            let was_candidate = options.ruled_out[OF_PLAYER].binary_search(at).is_ok()
+                || columns.rivals[OF_PLAYER].binary_search(at).is_ok() && found.has_text(*at);
             let may_be_score = scores.binary_search(at).is_ok()
                 && (scores.len() == 1 || !is_start_number(found.heading(*at)));
             players.binary_search(at).is_err()
@@ -45,16 +45,19 @@ impl<'a> PassedOver<'a> {
     /// The notice that offers them, if the import does not ask for their sake.
     pub(crate) fn notice(&self) -> Option<String> {
         let lines = self.offer(&self.others);
-        (!lines.is_empty())
-            .then(|| format!("If the player is in another column, choose it:{lines}"))
+        if lines.is_empty() {
+            return None;
+        }
+        Some(format!("If the player is in another column, choose it:{lines}"))
     }
 
     /// The question, if the only column that is left for the player is evidently wrong.
     pub(crate) fn question(&self) -> Option<String> {
-        self.speaks_against_guess().then(|| {
-            let lines = self.offer(&[&[self.columns.player], &self.others[..]].concat());
-            format!("several columns could have the player; choose one:{lines}")
-        })
+        if !self.speaks_against_guess() {
+            return None;
+        }
+        let lines = self.offer(&[&[self.columns.player], &self.others[..]].concat());
+        Some(format!("several columns could have the player; choose one:{lines}"))
     }
 
     fn speaks_against_guess(&self) -> bool {
@@ -113,8 +116,8 @@ impl<'a> PassedOver<'a> {
 
 /// The unit of a quantity, such as `51%`, `10.5 km` or `4:38/km`. A whole number may be an id.
 fn unit_of_measure(text: &str) -> Option<&str> {
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c))?);
+    let unit_start = text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c))?;
+    let (number, unit) = text.split_at(unit_start);
     let has_parts = number.trim_end_matches(['.', ',', ':']).contains(['.', ',', ':']);
     (is_number(number) && (has_parts || unit.trim() == "%")).then(|| unit.trim())
 }

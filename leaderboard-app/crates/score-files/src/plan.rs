@@ -6,7 +6,7 @@ use std::io::{Read, Seek, SeekFrom};
 use leaderboard_app_state::types;
 
 use super::census::Census;
-use super::columns::Columns;
+use super::columns::{Columns, OF_PLAYER, OF_SCORE};
 use super::header::Header;
 use super::lines::{ONLY_TWO_CELLS, may_include_score};
 use super::namesakes::Namesakes;
@@ -53,37 +53,43 @@ impl ReadingPlan {
         if plan.notation.is_none() { Self::of(input, plan.options) } else { Ok(plan) }
     }
 
+    /// A plan that only carries `options` into the next pass. Its lack of a notation says so.
+    fn for_another_pass(options: Options) -> Self {
+        Self { options, ..Self::default() }
+    }
+
     fn examine(input: Input<impl Read + Seek>, mut options: Options) -> Result<Self, RowError> {
         let mut rows = Rows::open(input, &options)?;
         let mut findings = Findings::default();
-        if let Some(scale) = rows.header().and_then(|header| header.refused_list) {
-            if scale.zip(options.scale).is_some_and(|(listed, given)| listed != given) {
+        if let Some(list) = rows.header().and_then(|header| header.refused_list) {
+            if let (Some(listed), Some(given)) = (list.scale, options.scale)
+                && listed != given
+            {
                 return fatal_error(1, "the rows are from an import with another --scale: omit it");
             }
-            options.scale = scale.or(options.scale);
+            options.scale = list.scale.or(options.scale);
             findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }
         let stop = loop {
-            let cells = match rows.next_row(&options) {
-                Ok(Some(cells)) if cells.is_total => continue,
-                Ok(Some(cells)) => Some(cells),
+            match rows.next_row(&options) {
+                Ok(Some(cells)) if cells.is_total => {}
+                Ok(Some(cells)) => findings.observe(&cells, &rows, &options),
                 Ok(None) => break None,
-                Err(RowError::Row(_)) => None,
+                Err(RowError::Row(_)) => findings.totals.has_unreadable = true,
                 Err(stop @ RowError::Stop { .. }) => break Some(stop),
                 Err(error) => return Err(error),
-            };
-            match cells {
-                Some(cells) => findings.observe(&cells, &rows, &options),
-                None => findings.totals.has_unreadable = true,
             }
         };
-        // The reader comes to the same stop. A question about a part of the file may be needless.
-        let is_open = rows.header().is_some_and(Header::is_open);
-        findings.conclude(&rows, options).map_err(|question| match stop {
-            Some(stop) if is_open => join_questions(vec![question, stop]),
-            stop => stop.unwrap_or(question),
-        })
+        let has_open_choice = rows.header().is_some_and(Header::has_open_choice);
+        match (findings.conclude(&rows, options), stop) {
+            (Ok(plan), _) => Ok(plan),
+            (Err(question), None) => Err(question),
+            (Err(question), Some(stop)) if has_open_choice => {
+                Err(join_questions(vec![question, stop]))
+            }
+            (Err(_), Some(stop)) => Err(stop),
+        }
     }
 }
 
@@ -114,7 +120,7 @@ impl Findings {
         // A repeated header, or a row without a score, says nothing about columns or people.
         let has_score = rows.columns().is_some_and(|columns| {
             cells.record.has_number(columns.score)
-                || columns.is_open[1] && cells.record.has_numbers()
+                || columns.is_open[OF_SCORE] && cells.record.has_numbers()
         });
         if self.first_row.is_none() && (has_score || is_readable) && !cells.row.player.is_empty() {
             self.first_row = Some((cells.row.line, cells.row.player.clone()));
@@ -162,28 +168,37 @@ impl Findings {
         if let Some(columns) = rows.columns() {
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
             // Only once, so that a file takes a bounded number of passes.
-            if !options.has_ruled_out() && rule_out(columns, &left, &mut options) {
-                return Ok(ReadingPlan { options, ..ReadingPlan::default() });
+            if !options.has_ruled_out() {
+                rule_out(columns, &left, &mut options);
+                if options.has_ruled_out() {
+                    return Ok(ReadingPlan::for_another_pass(options));
+                }
             }
-            for part in (0..2).filter(|part| columns.is_open[*part] || columns.is_tied[*part]) {
-                left[part] = columns.candidates(part);
+            for part in [OF_PLAYER, OF_SCORE] {
+                if columns.is_open[part] || columns.is_tied[part] {
+                    left[part] = columns.candidates(part);
+                }
             }
-            let passed_over = PassedOver::find(columns, &self.census, &left, &options);
-            let doubt = passed_over.question().filter(|_| left[0].len() == 1);
-            let is_player_settled = left[0].len() == 1 && doubt.is_none();
-            notices.extend(passed_over.notice().filter(|_| doubt.is_none()));
-            let choice = self
-                .census
-                .question(columns, left.clone(), |at| self.rivals.needs_rounding(at, &options));
             let line = rows.header().map_or(1, |it| it.line.max(1));
-            let asked = doubt.into_iter().chain([choice]).filter(|why| !why.is_empty());
-            questions.extend(asked.map(|why| RowError::Stop { line, why }));
+            let passed_over = PassedOver::find(columns, &self.census, &left, &options);
+            let mut is_player_settled = left[OF_PLAYER].len() == 1;
+            if is_player_settled && let Some(why) = passed_over.question() {
+                questions.push(RowError::Stop { line, why });
+                is_player_settled = false;
+            } else {
+                notices.extend(passed_over.notice());
+            }
+            let needs_rounding = |at| self.rivals.needs_rounding(at, &options);
+            let choice = self.census.question(columns, left.clone(), needs_rounding);
+            if !choice.is_empty() {
+                questions.push(RowError::Stop { line, why: choice });
+            }
             if is_player_settled {
                 questions.extend(self.unclear_name.take());
                 let is_sorted = rows.may_have_totals() && self.totals.is_sorted();
                 questions.extend(self.namesakes.check(columns, &self.census, is_sorted).err());
             }
-            if left[1].len() > 1 {
+            if left[OF_SCORE].len() > 1 {
                 return Err(with_notices(join_questions(questions), &notices));
             }
         }
@@ -209,23 +224,26 @@ impl Findings {
             || options.expects_times
             || options.scale.or(options.board_scale).is_some_and(|it| it.0 > 0);
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
-        if let mark @ Some(_) = note(questions, self.scores.missing_mark(expects_thousands))? {
-            options.decimal_mark = mark;
-            return Some(ReadingPlan { options, ..ReadingPlan::default() });
+        let inferred_mark = answer_or_ask(questions, self.scores.missing_mark(expects_thousands))?;
+        if inferred_mark.is_some() {
+            options.decimal_mark = inferred_mark;
+            return Some(ReadingPlan::for_another_pass(options));
         }
         let columns = rows.columns();
         let is_export = columns.is_some_and(Columns::are_of_export);
         let may_have_written = is_export && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
-        let notation = note(questions, self.scores.notation(&options));
-        let scale = note(questions, self.scores.scale(&options, is_export));
-        let totals = note(questions, self.totals.lines(options.totals, may_have_written));
+        let notation = answer_or_ask(questions, self.scores.notation(&options));
+        let scale = answer_or_ask(questions, self.scores.scale(&options, is_export));
+        let totals = answer_or_ask(questions, self.totals.lines(options.totals, may_have_written));
         options.scale = scale?;
         options.finest_scale = self.scores.finest_scale();
         // Alone, this question is the reader's, at the first row that raises it.
-        if let Some((row, mark)) = self.scores.finest().filter(|_| !questions.is_empty()) {
-            let stop = read_score(row, *mark, &options).err();
-            questions.extend(stop.filter(|it| matches!(it, RowError::Stop { .. })));
+        if !questions.is_empty()
+            && let Some((row, mark)) = self.scores.finest()
+            && let Err(question @ RowError::Stop { .. }) = read_score(row, *mark, &options)
+        {
+            questions.push(question);
         }
         Some(ReadingPlan {
             totals: totals?,
@@ -252,17 +270,23 @@ fn question_about_name(cells: &Cells, columns: &Columns, separator: Separator) -
 }
 
 /// Notes the guessed columns that are not `left`. Returns whether there are any, and so another pass.
-fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) -> bool {
-    for part in (0..2).filter(|part| columns.is_open[*part]) {
+fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) {
+    for part in [OF_PLAYER, OF_SCORE].into_iter().filter(|part| columns.is_open[*part]) {
         let gone =
             columns.candidates(part).into_iter().filter(|at| left[part].binary_search(at).is_err());
         options.ruled_out[part].extend(gone);
     }
-    options.has_ruled_out()
 }
 
-fn note<T>(questions: &mut Vec<RowError>, answer: Result<T, RowError>) -> Option<T> {
-    answer.map_err(|question| questions.push(question)).ok()
+/// Returns the answer that the file gives. If it gives none, adds the question to `questions`.
+fn answer_or_ask<T>(questions: &mut Vec<RowError>, answer: Result<T, RowError>) -> Option<T> {
+    match answer {
+        Ok(answer) => Some(answer),
+        Err(question) => {
+            questions.push(question);
+            None
+        }
+    }
 }
 
 fn join_questions(questions: Vec<RowError>) -> RowError {

@@ -32,7 +32,8 @@ impl PlayerScores {
             return Err(row.refuse("the player's sum is too large"));
         };
         if score != earlier.score {
-            (*place, *earlier) = (self.added, Row { score, unscaled: None, ..row });
+            *place = self.added;
+            *earlier = Row { score, unscaled: None, ..row };
         }
         Ok(())
     }

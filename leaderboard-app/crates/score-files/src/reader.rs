@@ -11,7 +11,6 @@ use serde_json::value::RawValue;
 
 use super::census::{Census, question_without_rows};
 use super::columns::Columns;
-use super::header::Header;
 use super::namesakes::NameTally;
 use super::number::{Scale, is_number};
 use super::options::Inclusion;
@@ -34,8 +33,10 @@ pub struct Reader<R> {
 impl<R: Read + Seek> Reader<R> {
     pub(crate) fn with_plan(input: Input<R>, plan: ReadingPlan) -> Result<Self, RowError> {
         let mut rows = Rows::open(input, &plan.options)?;
-        if let Some(Header { columns, line, .. }) = rows.header().filter(|it| it.is_open()) {
-            return fatal_error((*line).max(1), question_without_rows(columns));
+        if let Some(header) = rows.header()
+            && header.has_open_choice()
+        {
+            return fatal_error(header.line.max(1), question_without_rows(&header.columns));
         }
         if let Some(wanted) = &plan.options.name_column {
             rows.choose_name_column(wanted, &plan.options)?;
@@ -59,8 +60,8 @@ impl<R: Read> Reader<R> {
         counts: Option<(&mut Census, &mut NameTally)>,
     ) -> Option<Result<Row, RowError>> {
         while !self.is_over {
-            let next = match self.rows.next_row(&self.plan.options).transpose() {
-                Some(Ok(cells)) if self.is_total(&cells) => {
+            let next = match self.rows.next_row(&self.plan.options) {
+                Ok(Some(cells)) if self.is_total(&cells) => {
                     if self.plan.options.totals == Some(Inclusion::Skip) {
                         self.skipped_totals += 1;
                         if self.skipped_names.len() < NAMED_MAX {
@@ -70,17 +71,21 @@ impl<R: Read> Reader<R> {
                     }
                     Some(cells.row.reject(TOTAL))
                 }
-                next => next.map(|cells| {
-                    let cells = cells?;
-                    if let Some((census, names)) = counts.filter(|_| self.may_be_namesake(&cells)) {
+                Ok(Some(cells)) => {
+                    if let Some((census, names)) = counts
+                        && self.may_be_namesake(&cells)
+                    {
                         let BadRow { line, player, .. } = &cells.row;
                         names.add(*line, to_nfc(player).as_ref().map_or(player, |it| it.as_str()));
                         census.observe(&cells.record);
                     }
-                    self.interpret(cells)
-                }),
+                    Some(self.interpret(cells))
+                }
+                Ok(None) => None,
+                Err(error) => Some(Err(error)),
             };
-            self.is_over = !matches!(next, Some(Ok(_) | Err(RowError::Row(_))));
+            self.is_over =
+                matches!(next, None | Some(Err(RowError::Stop { .. } | RowError::Io(_))));
             return next;
         }
         None
@@ -123,11 +128,10 @@ impl<R> Reader<R> {
     }
 
     fn is_total(&self, cells: &Cells) -> bool {
-        cells.is_total
-            || self.plan.totals.contains(&cells.row.line)
-            || self.plan.notation.is_none()
-                && cells.has_total_label
-                && self.plan.options.totals == Some(Inclusion::Skip)
+        let is_skipped_by_name = self.plan.notation.is_none()
+            && cells.has_total_label
+            && self.plan.options.totals == Some(Inclusion::Skip);
+        cells.is_total || self.plan.totals.contains(&cells.row.line) || is_skipped_by_name
     }
 
     /// Whatever its score is: a refused row counts for the same player once it is corrected.
@@ -173,7 +177,7 @@ impl<R> Reader<R> {
                 Err(error) => return row.reject(&format!("the metadata {error}")),
             },
         };
-        let unscaled = self.scale().map(|_| row.score.into());
+        let unscaled = if self.scale().is_some() { Some(row.score.into()) } else { None };
         let BadRow { line, player, display_name, .. } = row;
         Ok(Row { line, player, score, unscaled, metadata, display_name })
     }

@@ -52,7 +52,8 @@ pub(crate) fn first_of_table(
 ) -> Vec<Record> {
     let mut first: Vec<Record> = Vec::new();
     // What has come since the table in `first` began.
-    let (mut has_gap, mut has_rows) = (false, false);
+    let mut has_gap = false;
+    let mut has_rows = false;
 
     for record in records {
         let is_in_header = header_lines.is_some_and(|lines| record.line <= lines);
@@ -68,13 +69,14 @@ pub(crate) fn first_of_table(
         let follows_table = !is_in_header && has_rows && has_gap;
         if is_in_header && begins_table || follows_table {
             first.clear();
-            (has_gap, has_rows) = (false, false);
+            has_gap = false;
+            has_rows = false;
         }
         if !is_in_header {
             // A gap further down is within this table.
             has_rows = false;
-        } else if record.has_numbers() {
-            has_rows |= first.iter().any(|above| above.filled() > 1);
+        } else if record.has_numbers() && first.iter().any(|above| above.filled() > 1) {
+            has_rows = true;
         }
 
         if first.len() < LOOK_AT {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::columns::Columns;
+use super::columns::{Columns, OF_PLAYER, OF_SCORE};
 use super::headings::{IDS, PLAYER, WEAK, is_attribute, is_split, may_name_scores, normalize_name};
 use super::number::is_number;
 use super::options::Options;
@@ -75,16 +75,19 @@ fn is_date(text: &str) -> bool {
 #[derive(Default)]
 pub(crate) struct Rivals {
     rows: u64,
-    count: usize,
+    rival_count: usize,
     profiles: BTreeMap<usize, Profile>,
 }
 
 impl Rivals {
     pub(crate) fn observe(&mut self, record: &Record, columns: &Columns) {
         // A later row of JSON may bring more.
-        let count = columns.rivals.iter().map(Vec::len).sum();
-        if std::mem::replace(&mut self.count, count) < count {
-            let contested = (0..2).filter(|part| !columns.rivals[*part].is_empty());
+        let rival_count = columns.rivals.iter().map(Vec::len).sum();
+        let has_new_rivals = rival_count > self.rival_count;
+        self.rival_count = rival_count;
+        if has_new_rivals {
+            let contested =
+                [OF_PLAYER, OF_SCORE].into_iter().filter(|part| !columns.rivals[*part].is_empty());
             for at in contested.flat_map(|part| columns.candidates(part)) {
                 self.profiles.entry(at).or_default();
             }
@@ -108,6 +111,7 @@ impl Rivals {
         let profile = |at| self.profiles.get(&at).unwrap_or(&empty);
         let heading = |at: usize| columns.names.get(at).map_or("", String::as_str);
         let has_pattern = self.rows >= ROWS_MIN;
+        let [is_player_open, is_score_open] = columns.is_open;
 
         // In a league's table each team has one row, and the columns after it describe the team.
         let own = normalize_name(heading(columns.player));
@@ -115,44 +119,46 @@ impl Rivals {
             has_pattern && !has_repeats && PLAYER[WEAK..IDS].iter().any(|it| it.contains(&&*own));
         let may_be_player = |at| {
             let Profile { filled, words, references, varies, .. } = *profile(at);
-            (words > 0 || columns.is_open[0])
+            let may_be_one_players_log = is_player_open && at == columns.player;
+            let describes_team = is_league && at > columns.player && !is_player_open;
+            (words > 0 || is_player_open)
                 && 2 * references <= filled
-                // One player's log has the same name in each row.
-                && (varies || filled < ROWS_MIN || columns.is_open[0] && at == columns.player)
+                && (varies || filled < ROWS_MIN || may_be_one_players_log)
                 && !is_attribute(heading(at))
-                && !(is_league && at > columns.player && !columns.is_open[0])
+                && !describes_team
         };
 
         let has_times = |at| options.expects_times && profile(at).times > 0;
         let is_part_of_time = |at| profile(at).begins_at_zero || is_split(heading(at));
-        let follows_date =
-            |at: usize| columns.is_open[1] && profile(at.wrapping_sub(1)).references > 0;
+        let follows_date = |at: usize| is_score_open && profile(at.wrapping_sub(1)).references > 0;
         // After a date, it may be the time of day.
         let has_whole_times = |at| has_times(at) && !is_part_of_time(at) && !follows_date(at);
         let prefers_times = columns.candidates(1).into_iter().any(has_whole_times);
         // Only a heading shows which of several columns of times is the whole.
-        let is_named_time = !columns.is_open[1] && has_whole_times(columns.score);
+        let is_named_time = !is_score_open && has_whole_times(columns.score);
         let fits_format = |at| match has_times(at) {
             true => !(is_named_time && is_part_of_time(at)),
             // Fractions may be seconds.
             false => {
                 !prefers_times
                     || may_name_scores(heading(at))
-                    || columns.is_open[1] && profile(at).decimals > 0
+                    || is_score_open && profile(at).decimals > 0
             }
         };
         let may_be_score = |at| {
             let Profile { filled, numbers, odd_numbers, ordinals, .. } = *profile(at);
             // A few numbers among texts come from shifted rows.
             let is_common = |count| count > filled / 10;
-            let is_odd = columns.is_open[1] && odd_numbers > numbers && is_common(odd_numbers);
-            (is_odd || is_common(numbers) && fits_format(at))
-                && !(has_pattern && ordinals == self.rows && at < columns.player)
+            let has_unknown_notation =
+                is_score_open && odd_numbers > numbers && is_common(odd_numbers);
+            let has_row_numbers = has_pattern && ordinals == self.rows && at < columns.player;
+            (has_unknown_notation || is_common(numbers) && fits_format(at))
+                && !has_row_numbers
                 && !is_attribute(heading(at))
         };
 
         let fits: [&dyn Fn(usize) -> bool; 2] = [&may_be_player, &may_be_score];
-        [(0, columns.player), (1, columns.score)].map(|(part, own)| {
+        [(OF_PLAYER, columns.player), (OF_SCORE, columns.score)].map(|(part, own)| {
             let all = columns.candidates(part);
             let is_named = |at| at == own && !columns.is_open[part];
             let left: Vec<_> =
@@ -163,8 +169,9 @@ impl Rivals {
 
     /// Whether the column has more decimals than a known scale keeps.
     pub(crate) fn needs_rounding(&self, at: usize, options: &Options) -> bool {
-        let kept = options.scale.or(options.board_scale).map(|scale| usize::from(scale.0));
-        let decimals = self.profiles.get(&at).map(|it| it.decimals);
-        !options.round && kept.is_some() && decimals > kept
+        let Some(scale) = options.scale.or(options.board_scale) else { return false };
+        let Some(profile) = self.profiles.get(&at) else { return false };
+        let kept_decimals = usize::from(scale.0);
+        !options.round && profile.decimals > kept_decimals
     }
 }

@@ -4,13 +4,13 @@ use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 
 use super::columns::Columns;
+use super::csv::Split;
 use super::diagnosis::{first_line, no_columns, why_no_layout};
 use super::display_name::NameColumn;
 use super::header::{Header, heading, join_header_rows};
 use super::json::{self, Json};
 use super::lines::Lines;
 use super::options::{Inclusion, Options};
-use super::record::Record;
 use super::redis::RedisLayout;
 use super::table::Table;
 use super::text::{ITEM_BYTES_MAX, TextReader};
@@ -28,8 +28,7 @@ pub enum Input<R> {
 #[allow(clippy::large_enum_variant, reason = "there is one for each file")]
 pub(crate) enum Rows<R> {
     Text(TextReader<R>, Layout),
-    /// With the position of the next cell.
-    Sheet(Arc<Sheet>, usize, Table),
+    Sheet { sheet: Arc<Sheet>, next_cell: usize, table: Table },
 }
 
 #[allow(clippy::large_enum_variant, reason = "there is one for each file")]
@@ -46,7 +45,8 @@ impl<R: Read + Seek> Rows<R> {
         let mut from = match input {
             Input::Text(from) => from,
             Input::Sheet(sheet) => {
-                return detect_in_sheet(&sheet, options).map(|table| Self::Sheet(sheet, 0, table));
+                let table = detect_in_sheet(&sheet, options)?;
+                return Ok(Self::Sheet { sheet, next_cell: 0, table });
             }
         };
         let (start, encoding) = (from.stream_position()?, options.encoding.as_deref());
@@ -68,8 +68,8 @@ impl<R> Rows<R> {
         R: Read,
     {
         match self {
-            Self::Sheet(sheet, at, table) => {
-                let mut records = sheet.records_from(at);
+            Self::Sheet { sheet, next_cell, table } => {
+                let mut records = sheet.records_from(next_cell);
                 table.next_row(|| Ok(records.next()), options)
             }
             Self::Text(text, Layout::Table(separator, table)) => {
@@ -89,7 +89,7 @@ impl<R> Rows<R> {
     ) -> Result<(), RowError> {
         let column = NameColumn::new(wanted);
         match self {
-            Self::Sheet(.., table) | Self::Text(_, Layout::Table(_, table)) => {
+            Self::Sheet { table, .. } | Self::Text(_, Layout::Table(_, table)) => {
                 table.name_column = Some(column.find_in_header(&table.header, options)?);
             }
             Self::Text(_, Layout::Json(json)) => json.name_column = Some(column),
@@ -104,7 +104,9 @@ impl<R> Rows<R> {
 
     pub(crate) const fn header(&self) -> Option<&Header> {
         match self {
-            Self::Sheet(.., table) | Self::Text(_, Layout::Table(_, table)) => Some(&table.header),
+            Self::Sheet { table, .. } | Self::Text(_, Layout::Table(_, table)) => {
+                Some(&table.header)
+            }
             Self::Text(..) => None,
         }
     }
@@ -118,7 +120,9 @@ impl<R> Rows<R> {
 
     /// Whether `--player-column` may have anything to choose from.
     pub(crate) fn has_choice_of_columns(&self) -> bool {
-        self.header().is_none_or(|it| it.refused_list.is_none() && (it.width > 2 || it.is_open()))
+        let Some(header) = self.header() else { return true };
+        let has_further_columns = header.width > 2;
+        header.refused_list.is_none() && (has_further_columns || header.has_open_choice())
     }
 
     /// The notice about the first row, unless the file or an option shows that it is no heading.
@@ -130,9 +134,12 @@ impl<R> Rows<R> {
         options: &Options,
     ) -> Option<String> {
         let remedy = match self {
-            Self::Sheet(.., table) | Self::Text(_, Layout::Table(_, table)) => table
-                .may_have_more_header(options)
-                .then(|| format!("if it is a heading, add --header-lines {line}"))?,
+            Self::Sheet { table, .. } | Self::Text(_, Layout::Table(_, table)) => {
+                if !table.may_have_more_header(options) {
+                    return None;
+                }
+                format!("if it is a heading, add --header-lines {line}")
+            }
             Self::Text(_, Layout::Json(json)) if json.has_keys() => return None,
             Self::Text(_, Layout::Redis(_)) => return None,
             Self::Text(..) => "if it is a heading, delete it".to_owned(),
@@ -166,7 +173,7 @@ impl<R> Rows<R> {
 
     pub(crate) fn reading(&self) -> String {
         match self {
-            Self::Sheet(sheet, _, table) => {
+            Self::Sheet { sheet, table, .. } => {
                 format!("the sheet {}{}", quoted(&sheet.name), table.reading())
             }
             Self::Text(_, Layout::Table(separator, table)) => {
@@ -189,26 +196,30 @@ fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> 
         let Some(header) = header else { return fatal_error(1, no_columns(&records, options)) };
         Table::new(header, &records, options)
     };
-    let table = detect(Inclusion::Keep);
-    let question =
-        table.as_ref().ok().and_then(|Table { header: Header { columns, line, .. }, .. }| {
-            let choices =
-                [(columns.player, &options.player_column), (columns.score, &options.score_column)];
-            let (at, _) =
-                choices.iter().find(|(at, chosen)| chosen.is_none() && sheet.hides_column(*at))?;
+    let table = match detect(Inclusion::Keep) {
+        Ok(table) => table,
+        Err(_) if options.hidden == Some(Inclusion::Skip) => return detect(Inclusion::Skip),
+        Err(error) => return Err(error),
+    };
+    let Header { columns, line, .. } = &table.header;
+    let hidden_guess = if options.player_column.is_none() && sheet.hides_column(columns.player) {
+        columns.player
+    } else if options.score_column.is_none() && sheet.hides_column(columns.score) {
+        columns.score
+    } else {
+        return Ok(table);
+    };
+    match options.hidden {
+        Some(Inclusion::Keep) => Ok(table),
+        Some(Inclusion::Skip) => detect(Inclusion::Skip),
+        None => {
             let why = format!(
                 "the column {} is hidden: use --hidden skip to read only what the sheet shows, or \
-             --hidden keep to read all",
-                columns.name(*at)
+                 --hidden keep to read all",
+                columns.name(hidden_guess)
             );
-            Some(RowError::Stop { line: (*line).max(1), why })
-        });
-    match (options.hidden, question) {
-        (None, Some(question)) => Err(question),
-        (Some(Inclusion::Skip), question) if question.is_some() || table.is_err() => {
-            detect(Inclusion::Skip)
+            fatal_error((*line).max(1), why)
         }
-        _ => table,
     }
 }
 
@@ -217,22 +228,21 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
         return fatal_error(1, "the file is empty");
     }
     check_header_is_in_head(head, options)?;
-    let is_open = |formats: &[Format]| options.format.is_none_or(|it| formats.contains(&it));
-    let redis = RedisLayout::detect(head, options.format == Some(Format::Redis))
-        .filter(|_| is_open(&[Format::Redis]) && options.separator.is_none());
-    let may_be_table = is_open(&[Format::Csv, Format::Tsv]) && redis != Some(RedisLayout::Terminal);
-    let splits = if may_be_table { csv::separator_candidates(head, options) } else { Vec::new() };
-    let splits: Vec<_> =
-        splits.into_iter().map(|(it, records)| (it, join_header_rows(records, options))).collect();
-    let table = |(separator, records): &(u8, Vec<Record>), header: Result<Header, RowError>| {
-        Ok(Layout::Table(*separator, Table::new(header?, records, options)?))
+    let allows = |formats: &[Format]| options.format.is_none_or(|it| formats.contains(&it));
+    let redis = if allows(&[Format::Redis]) && options.separator.is_none() {
+        let is_given = options.format == Some(Format::Redis);
+        RedisLayout::detect(head, is_given)
+    } else {
+        None
     };
-    let named =
-        splits.iter().filter_map(|it| Some((it, Header::by_names(&it.1, options).transpose()?)));
-    if let Some((split, header)) =
-        named.min_by_key(|(_, header)| header.as_ref().map_or(true, Header::is_open))
-    {
-        return table(split, header);
+    let may_be_table = allows(&[Format::Csv, Format::Tsv]) && redis != Some(RedisLayout::Terminal);
+    let mut splits =
+        if may_be_table { csv::separator_candidates(head, options) } else { Vec::new() };
+    for split in &mut splits {
+        split.records = join_header_rows(std::mem::take(&mut split.records), options);
+    }
+    if let Some((split, header)) = header_by_names(&splits, options) {
+        return table_layout(split, header?, options);
     }
     if let Some(redis) = redis {
         if options.format.is_none() && redis.has_only_numbers(head) {
@@ -242,16 +252,19 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
         }
         return Ok(Layout::Redis(redis));
     }
-    let found =
-        splits.iter().find_map(|it| Some((it, Header::by_content(&it.1, options).transpose()?)));
-    match (found, &*Lines::candidates(head, options)) {
+    let table = splits.iter().find_map(|split| {
+        let header = Header::by_content(&split.records, options).transpose()?;
+        Some((split, header))
+    });
+    let has_header_lines = options.header_lines.is_some_and(|lines| lines > 0);
+    match (table, &*Lines::candidates(head, options)) {
         // Only a comma also occurs within the scores of plain lines.
         (Some((split, header)), lines)
-            if lines.is_empty() || split.0 != b',' || heading(&split.1).is_some() =>
+            if lines.is_empty() || split.separator != b',' || heading(&split.records).is_some() =>
         {
-            table(split, header)
+            table_layout(split, header?, options)
         }
-        (None, [_]) if options.header_lines > Some(0) => fatal_error(
+        (None, [_]) if has_header_lines => fatal_error(
             1,
             "only a table has header lines: delete these lines, and omit that option",
         ),
@@ -261,17 +274,42 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
             "the file has another format or separator than the given one: omit that option",
         ),
         (None, []) => fatal_error(1, why_no_layout(head, &splits, options)),
-        (found, lines) => {
-            let mut options: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
-            options.extend(found.map(|_| "--separator comma".into()));
+        (table, lines) => {
+            let mut answers: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
+            if table.is_some() {
+                answers.push("--separator comma".into());
+            }
             let why = format!(
                 "the lines can be split in more than one way: name what is between player and \
                  score, as in {}",
-                options.join(" or ")
+                answers.join(" or ")
             );
             fatal_error(1, why)
         }
     }
+}
+
+/// The first split whose headings settle both columns, or else the first whose headings raise a
+/// question.
+fn header_by_names<'a>(
+    splits: &'a [Split],
+    options: &Options,
+) -> Option<(&'a Split, Result<Header, RowError>)> {
+    let mut first_unsettled = None;
+    for split in splits {
+        match Header::by_names(&split.records, options).transpose() {
+            Some(Ok(header)) if !header.has_open_choice() => return Some((split, Ok(header))),
+            Some(unsettled) if first_unsettled.is_none() => {
+                first_unsettled = Some((split, unsettled));
+            }
+            _ => {}
+        }
+    }
+    first_unsettled
+}
+
+fn table_layout(split: &Split, header: Header, options: &Options) -> Result<Layout, RowError> {
+    Ok(Layout::Table(split.separator, Table::new(header, &split.records, options)?))
 }
 
 /// Headings are looked for only in the head. If the header ends below it, those of an earlier table
@@ -292,7 +330,7 @@ fn check_header_is_in_head(head: &[u8], options: &Options) -> Result<(), RowErro
 
 /// Whether only the given format or separator is in the way.
 fn is_read_without_format(head: &[u8], options: &Options) -> bool {
-    let open = Options { format: None, separator: None, ..options.clone() };
+    let without = Options { format: None, separator: None, ..options.clone() };
     (options.format.is_some() || options.separator.is_some())
-        && (json::detect(head, &open) || detect_in_text(head, &open).is_ok())
+        && (json::detect(head, &without) || detect_in_text(head, &without).is_ok())
 }

@@ -50,8 +50,10 @@ impl Survey {
         mut each: impl FnMut(Result<Row, BadRow>),
     ) -> Result<Self, RowError> {
         let mut survey = Self { plan: ReadingPlan::of(&mut input, options)?, ..Self::default() };
-        let (mut reader, mut names) = (survey.reread(input)?, NameTally::default());
-        let (mut census, mut with_refused) = (Census::default(), NameTally::default());
+        let mut reader = survey.reread(input)?;
+        let mut names = NameTally::default();
+        let mut with_refused = NameTally::default();
+        let mut census = Census::default();
         while let Some(row) = reader.next_with(Some((&mut census, &mut with_refused))) {
             match row {
                 Ok(row) => {
@@ -72,7 +74,8 @@ impl Survey {
                 Err(stop) => return Err(with_notices(stop, &survey.plan.notices)),
             }
         }
-        (survey.players, survey.rare_repeat) = (names.players(), names.rare_repeat().cloned());
+        survey.players = names.players();
+        survey.rare_repeat = names.rare_repeat().cloned();
         survey.namesakes =
             reader.columns().and_then(|columns| with_refused.notice(columns, &census, survey.rows));
         let reading = [&[reader.reading()], &survey.plan.notices[..]].concat().join("\n");

@@ -34,9 +34,12 @@ impl Table {
         records: &[Record],
         options: &Options,
     ) -> Result<Self, RowError> {
-        match options.header_lines.filter(|_| header.refused_list.is_none()) {
-            Some(lines) => (header.line, header.is_guess) = (lines, lines > 0),
-            None => header.check_end(records)?,
+        match options.header_lines {
+            Some(lines) if header.refused_list.is_none() => {
+                header.line = lines;
+                header.is_guess = lines > 0;
+            }
+            _ => header.check_end(records)?,
         }
         if options.player_column.is_none() {
             header.columns.add_adjacent_neighbours();
@@ -44,13 +47,16 @@ impl Table {
         if options.score_column.is_none() && !options.is_legacy {
             header.find_rival_scores(records, options.expects_times);
         }
-        let rows = records.iter().filter(|it| it.line > header.line).map(|it| it.cells.len());
-        let padded_width =
-            rows.filter(|cells| *cells > 1).min().unwrap_or_default().max(header.width);
+        let widths = records.iter().filter(|it| it.line > header.line).map(|it| it.cells.len());
+        let narrowest_row = widths.filter(|width| *width > 1).min().unwrap_or_default();
+        let padded_width = narrowest_row.max(header.width);
         let is_ours = header.columns.are_of_export() || header.refused_list.is_some();
-        let numbered_header = (records.iter().find(|it| it.line == header.line))
-            .filter(|it| it.has_number(header.columns.score) && !options.is_legacy)
-            .map(Record::texts);
+        let numbered_header = match records.iter().find(|it| it.line == header.line) {
+            Some(last) if last.has_number(header.columns.score) && !options.is_legacy => {
+                Some(last.texts())
+            }
+            _ => None,
+        };
         let trims_names = !is_ours && !options.is_legacy;
         Ok(Self { header, name_column: None, padded_width, trims_names, numbered_header })
     }
@@ -84,11 +90,11 @@ impl Table {
         mut next_record: impl FnMut() -> Result<Option<Record>, RowError>,
         options: &Options,
     ) -> Result<Option<Cells>, RowError> {
-        let Header { columns, line: header, .. } = &self.header;
+        let Header { columns, line: header_end, .. } = &self.header;
         let mut is_after_gap = false;
         while let Some(record) = next_record()? {
-            if record.line <= *header || record.is_blank() {
-                is_after_gap = record.line > *header;
+            if record.line <= *header_end || record.is_blank() {
+                is_after_gap = record.line > *header_end;
                 continue;
             }
             let name = record.cells.get(columns.player).map(|cell| &cell.kind);
@@ -105,6 +111,11 @@ impl Table {
             return self.choose_cells(record, is_after_gap, options).map(Some);
         }
         Ok(None)
+    }
+
+    fn repeats_numbered_header(&self, record: &Record) -> bool {
+        let Some(headings) = &self.numbered_header else { return false };
+        record.cells.iter().map(|cell| &cell.text).eq(headings)
     }
 
     fn choose_cells(
@@ -134,7 +145,7 @@ impl Table {
             display_name: self.name_column.and_then(|at| DisplayName::from_cell(name_cell(at))),
             why: String::new(),
         };
-        if self.numbered_header.as_ref().is_some_and(|it| cells.iter().map(|it| &it.text).eq(it)) {
+        if self.repeats_numbered_header(&record) {
             // No number, so that it does not count unless it is corrected.
             let score = format!("{} ?", row.score);
             return BadRow { score, ..row }.reject("it repeats the header");
@@ -168,7 +179,6 @@ impl Table {
             _ => true,
         });
         let is_text = matches!(score.kind, CellKind::Text | CellKind::Quoted);
-        let filled = cells.iter().zip(1..u64::BITS).filter(|(cell, _)| !cell.text.is_empty());
         Ok(Cells {
             mark: if is_text { options.decimal_mark } else { Some(DecimalMark::Point) },
             kind: score.kind.clone(),
@@ -179,9 +189,15 @@ impl Table {
             is_total,
             has_total_label: names().next().is_some() && is_total_label(&row.player),
             has_more_fields: false,
-            filled: filled.fold(u64::from(!is_after_gap), |bits, (_, at)| bits | 1 << at),
+            filled: filled_bits(cells, is_after_gap),
             row,
             record,
         })
     }
+}
+
+/// Bit 0 is set if no blank line is above the row, and bit n if its nth cell is filled.
+fn filled_bits(cells: &[Cell], is_after_gap: bool) -> u64 {
+    let filled = cells.iter().zip(1..u64::BITS).filter(|(cell, _)| !cell.text.is_empty());
+    filled.fold(u64::from(!is_after_gap), |bits, (_, at)| bits | 1 << at)
 }

@@ -115,7 +115,8 @@ impl<R: Read> TextReader<R> {
             _ => return None,
         };
         let line = str::from_utf8(&rest[..length]).ok()?;
-        (self.at, self.line) = (self.at + length + end_bytes, self.line + 1);
+        self.at += length + end_bytes;
+        self.line += 1;
         Some(line)
     }
 
@@ -139,8 +140,12 @@ impl<R: Read> TextReader<R> {
 }
 
 fn encoding_by_name(name: &str) -> Result<&'static Encoding, RowError> {
-    let unknown = || format!("{name:?} is not the name of an encoding, such as windows-1252");
-    Encoding::for_label(name.trim().as_bytes()).map_or_else(|| fatal_error(1, unknown()), Ok)
+    match Encoding::for_label(name.trim().as_bytes()) {
+        Some(encoding) => Ok(encoding),
+        None => {
+            fatal_error(1, format!("{name:?} is not the name of an encoding, such as windows-1252"))
+        }
+    }
 }
 
 /// The bytes as text.
