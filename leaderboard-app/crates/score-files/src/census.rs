@@ -1,4 +1,9 @@
-//! The columns that a message offers, each with its first cells and the number of players that it gives.
+//! Offers columns to a user who has to say where the player or the score is.
+//!
+//! Each offer is a line with an option, the first cells of its columns, and the number of different
+//! players that it would give. The player may be several columns, its `parts`, joined with spaces.
+//! To count the players of any such combination without reading the file again, the *census* keeps
+//! a hash of every cell.
 
 use std::cmp::Reverse;
 
@@ -10,29 +15,33 @@ use super::headings::is_rank;
 use super::quoted;
 use super::record::Record;
 
-/// So many cells are kept. The counts of a longer file are those of its first rows, and say so.
+/// The most cells that are kept. In a longer file only the first rows are counted, and the message
+/// says so.
 const CELLS_MAX: usize = 1 << 22;
 
 /// The number of rows whose cells an offer shows.
 const SHOWN_ROWS: usize = 3;
 
-/// The bits of a kept cell that have its length. The others have its hash.
+/// A cell is kept as one `u64`. These bits have its length in bytes, capped at 255, and the others
+/// have its hash. An empty cell is 0.
 const LENGTH: u64 = 0xff;
 
-/// The hash is a polynomial, so that of a joined name follows from those of its cells, wherever its
-/// spaces are: `Mary Ann` and `Lee` give the same player as `Mary` and `Ann Lee`.
+/// The base of the hash, which is a polynomial over the bytes. So the hash of a joined name can be
+/// computed from the hashes of its cells, and does not depend on where the name was divided:
+/// `Mary Ann` and `Lee` give the same player as `Mary` and `Ann Lee`.
 const BASE: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// Appends a byte to the text of a hash. The bits of the length stay zero.
+/// The hash of a text with one more byte at its end. The bits of `LENGTH` stay zero.
 fn extend_hash(hash: u64, byte: u8) -> u64 {
     hash.wrapping_mul(BASE).wrapping_add(u64::from(byte) << 8)
 }
 
 #[derive(Default)]
 pub(crate) struct Census {
-    /// Column by column. A column may end early, where its cells are empty.
+    /// The kept cells, column by column. A column lacks its last cells if they are empty.
     cells: Vec<Vec<u64>>,
     rows: usize,
+    /// `CELLS_MAX` was reached, and later rows are not counted.
     is_partial: bool,
     first_rows: Vec<Record>,
 }
@@ -52,6 +61,7 @@ impl Census {
             if text.is_empty() {
                 continue;
             }
+            // A node takes both Unicode spellings of an accent for one name.
             let composed = to_nfc(text);
             let text = composed.as_ref().map_or(text, |it| it.as_str());
             column.resize(self.rows, 0);
@@ -65,6 +75,7 @@ impl Census {
         }
     }
 
+    /// Whether there are more columns than one for the player and one for the score.
     pub(crate) const fn has_further_columns(&self) -> bool {
         self.cells.len() > 2
     }
@@ -82,7 +93,7 @@ impl Census {
         self.first_rows.iter().map(move |row| row.text(at).trim())
     }
 
-    /// The number of players if these columns are joined to their names.
+    /// The number of different players if each name is made by joining these columns.
     pub(crate) fn players(&self, parts: &[usize]) -> usize {
         let name = |row: usize| {
             let cells = parts.iter().filter_map(|at| self.cells.get(*at)?.get(row));
@@ -92,11 +103,12 @@ impl Census {
                     hash = extend_hash(hash, b' ');
                     bytes += 1;
                 }
+                // Append the whole cell: multiply by `BASE` once for each of its bytes.
                 let shift = BASE.wrapping_pow((cell & LENGTH) as u32);
                 hash = hash.wrapping_mul(shift).wrapping_add(cell & !LENGTH);
                 bytes += cell & LENGTH;
             }
-            // Any other name is refused, and so gives no player.
+            // An empty or overlong name is refused, and so gives no player.
             (1..=NAME_BYTES_MAX as u64).contains(&bytes).then_some(hash)
         };
         let mut names: Vec<_> = (0..self.rows).filter_map(name).collect();
@@ -105,7 +117,8 @@ impl Census {
         names.len()
     }
 
-    /// `parts` with each of the two columns that tell most rows apart, and with one more if that is not enough.
+    /// Ways to tell more rows apart than `parts` does: its two best extensions by one column, and
+    /// the best extension of the first of those, if that still leaves rows with one name.
     pub(crate) fn completions(&self, columns: &Columns, parts: &[usize]) -> Vec<Vec<usize>> {
         let mut best = self.extensions(columns, parts);
         if let Some(first) = best.first() {
@@ -115,12 +128,14 @@ impl Census {
         best
     }
 
+    /// The two best ways to add one column to `parts`, among those that give more players.
     fn extensions(&self, columns: &Columns, parts: &[usize]) -> Vec<Vec<usize>> {
         let before = self.players(parts);
         if before == self.rows || parts.len() == JOINED_MAX {
             return Vec::new();
         }
-        // While the score is a question, its first candidate may be the start number.
+        // The score is no part of a name. But while several columns could have the score, the one
+        // that is taken for the time being may really have start numbers, so it stays available.
         let score = if columns.is_open[OF_SCORE] { None } else { Some(columns.score) };
         let taken = [score, columns.metadata];
         let mut found = Vec::new();
@@ -130,7 +145,8 @@ impl Census {
             let joined = [parts, &[at]].concat();
             let players = self.players(&joined);
             if players > before && columns.can_join(&joined) {
-                // Among equals, a start number names a person better than a rank or an age does.
+                // If two columns give equally many players, prefer one without ranks, and then the
+                // one with more values: a start number names a person better than an age does.
                 let has_ranks = columns.names.get(at).is_some_and(|it| is_rank(it));
                 let variety = self.players(&[at]);
                 let best_first = (Reverse(players), has_ranks, Reverse(variety));
@@ -141,13 +157,14 @@ impl Census {
         found.into_iter().take(2).map(|(_, joined)| joined).collect()
     }
 
-    /// The rows that the counts are about.
+    /// The rows that were counted, in words, such as `the first 900 rows`.
     pub(crate) fn extent(&self) -> String {
         let first = if self.is_partial { "the first " } else { "" };
         format!("{first}{}", counted(self.rows, "row"))
     }
 
-    /// A line for each answer. Those with the most players, which merge the fewest rows, come first.
+    /// Offers each of `answers`, a list of columns to join, in a line of its own. The answers that
+    /// give the most players come first, since they merge the fewest rows.
     pub(crate) fn offer_players(&self, columns: &Columns, answers: &[Vec<usize>]) -> String {
         let mut listed: Vec<&[usize]> = Vec::new();
         for parts in answers.iter().filter(|it| columns.can_join(it)) {
@@ -166,6 +183,9 @@ impl Census {
         listed.into_iter().map(|it| self.line(columns, OF_PLAYER, it, &count(it))).collect()
     }
 
+    /// One offer, such as
+    /// `--player-column "Name" gives 2 players in 2 rows (column 1: "ada", "bob")`. `role` is
+    /// `OF_PLAYER` or `OF_SCORE`.
     fn line(&self, columns: &Columns, role: usize, parts: &[usize], remark: &str) -> String {
         let show = |row: &Record| {
             let cells = parts.iter().filter_map(|at| Some(row.cells.get(*at)?.as_name()));
@@ -178,7 +198,8 @@ impl Census {
         format!("\n  {option} {name}{remark} (column {numbers}{colon}{cells})")
     }
 
-    /// Asks for the player and the score, where there are several candidates.
+    /// A message that asks for the player's column and for the score's, each only if it has several
+    /// `candidates`. It is empty if there is nothing to ask.
     pub(crate) fn question(
         &self,
         columns: &Columns,
@@ -186,14 +207,16 @@ impl Census {
         needs_rounding: impl Fn(usize) -> bool,
     ) -> String {
         let [players, scores] = candidates.map(|mut listed| {
-            // Of too many, the last ones stay too: a total follows its rounds.
+            // Drop the middle of a long list. The end stays, because a total follows its rounds.
             if listed.len() > LISTED_MAX {
                 listed.drain(LISTED_MAX / 2..listed.len() - LISTED_MAX / 2);
             }
             listed
         });
         let mut questions = Vec::new();
-        // The page can only choose among the answers, so one of them joins candidates.
+
+        // On the web page, the user can only pick one of the offers, so one offer must be a join.
+        // It joins the two consecutive candidates whose less varied column has the most values.
         let least_variety = |pair: &[usize]| pair.iter().map(|at| self.players(&[*at])).min();
         if let Some(pair) = players.windows(2).min_by_key(|pair| Reverse(least_variety(pair))) {
             let mut answers: Vec<_> = players.chunks(1).chain([pair]).map(Vec::from).collect();
@@ -213,7 +236,8 @@ impl Census {
     }
 }
 
-/// The question for a file whose rows cannot be read before it is answered.
+/// The question about the columns when no rows have been counted, so without cells and numbers of
+/// players.
 pub(crate) fn question_without_rows(columns: &Columns) -> String {
     let candidates = [columns.candidates(OF_PLAYER), columns.candidates(OF_SCORE)];
     let needs_rounding = |_| false;

@@ -1,4 +1,12 @@
-//! The columns of a table, or the fields of an object, by their names.
+//! Which columns of a table, or keys of a JSON object, have the player and the score.
+//!
+//! A column is *chosen* if an option names it. Otherwise it is guessed from its name, by the lists
+//! `PLAYER` and `SCORE`, whose groups go from the clearest names to *weak* ones such as `Team` or
+//! `Total`. The other columns that could be meant are the *rivals* of the guess. A later pass over
+//! all rows rules them out, or asks the user. *Namesakes* are different people with one name.
+//!
+//! Columns are counted from 0. `plain` always holds their names in normalised form: only letters
+//! and digits, in lower case. A `part` is `OF_PLAYER` or `OF_SCORE`.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -26,15 +34,15 @@ pub(crate) const LISTED_MAX: usize = 20;
 /// How many columns can form the player.
 pub(crate) const JOINED_MAX: usize = 8;
 
-/// The columns with the parts of a row.
+/// Where the player, the score and the metadata are in a row, and what doubts remain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Columns {
     pub player: usize,
-    /// Further columns that form the player.
+    /// Further columns that are joined to the player's, as in `--player-column First+Last`.
     pub player_rest: Vec<usize>,
     pub score: usize,
     pub metadata: Option<usize>,
-    /// The column with ids, if the players were guessed to be in another.
+    /// A column with ids that could tell namesakes apart, if the player's column was guessed.
     pub id: Option<usize>,
     /// The columns that may have the rest of the name, if the player's column was guessed.
     pub neighbours: Vec<usize>,
@@ -42,19 +50,23 @@ pub(crate) struct Columns {
     pub names: Vec<String>,
     /// Whether the player, and the score, were guessed by a weak name.
     pub is_weak: [bool; 2],
-    /// The columns that could be meant instead, in ascending order. [`Rivals`](crate::rivals::Rivals) judges them.
+    /// The columns that could be meant instead, in ascending order.
+    /// [`Rivals`](crate::rivals::Rivals) judges them by their cells.
     pub rivals: [Vec<usize>; 2],
-    /// Whether the player, and the score, are only the first of several columns without a known name.
+    /// Whether no name has settled the column, so that it is merely the first of several
+    /// candidates.
     pub is_open: [bool; 2],
-    /// Whether the names of the rivals for the player, and the score, are so clear that no cells can rule them out.
+    /// Whether the rivals have such clear names that only the user can rule them out.
     pub is_tied: [bool; 2],
-    /// The keys that some rows of JSON lack. A join with such a key refuses those rows.
+    /// The keys that some rows of JSON lack. If such a key is joined to the player, those rows are
+    /// refused.
     pub optional: BTreeSet<usize>,
     /// Whether a row of JSON has more keys than `names`.
     pub has_unlisted_keys: bool,
-    /// Whether names that repeat may be a question: nobody has chosen their column, and it has no ids.
+    /// Whether repeated names may raise a question about namesakes. They do not if the user has
+    /// chosen the player's column, or if its name says that it holds ids.
     pub may_have_namesakes: bool,
-    /// The normalised names of the player's and the score's column, which many rows are compared with.
+    /// The normalised names of the player's and the score's column, cached for `is_other_header`.
     headings: OnceLock<[Option<String>; 2]>,
     quoting: Quoting,
 }
@@ -62,14 +74,14 @@ pub(crate) struct Columns {
 /// Why the names do not tell the columns.
 #[derive(Debug)]
 pub(crate) enum ColumnError {
-    /// They are not names of columns.
+    /// The names do not include one column for the player and another for the score.
     NotFound,
-    /// Several columns would do. The others are the rivals of the first.
+    /// Several names fit equally well. The first is taken, and the others are its rivals.
     Ambiguous(Box<Columns>),
 }
 
-/// The columns that the user has chosen. They are parsed once, not for each column or row: the
-/// user also decides how long their names are.
+/// The columns that the user has chosen. The options may be very long, so they are parsed once, and
+/// not for each column or row.
 pub(crate) struct ColumnSelection {
     player: Option<ColumnSelector>,
     /// The parts of `player`, if it has several.
@@ -80,7 +92,7 @@ pub(crate) struct ColumnSelection {
 
 struct ColumnSelector {
     name: String,
-    /// From 0, if the name is a number.
+    /// The index of the column, if the name can be read as its number.
     number: Option<usize>,
 }
 
@@ -106,8 +118,8 @@ impl ColumnSelection {
         }
     }
 
-    /// For the player and the score: the chosen columns, or else all with the clearest kind of name
-    /// that occurs; and the group of that name.
+    /// For the player and for the score: the chosen columns, or without an option, all columns
+    /// whose names are in the clearest group that occurs.
     fn find(&self, names: &[String], plain: &[String], width: usize) -> [Option<Found>; 2] {
         let find = |wanted: &[ColumnSelector], known: &[&[&str]]| {
             if !wanted.is_empty() {
@@ -124,7 +136,8 @@ impl ColumnSelection {
             }
             None
         };
-        // The name of one column may have a plus sign too.
+
+        // `A+B` joins two columns, unless a single column has that very name.
         let whole = self.player.as_ref().and_then(|it| names.get(it.find(plain, width)?));
         let is_one = self.joined.is_empty() || whole.is_some_and(|name| name.contains('+'));
         let player = if is_one { self.player.as_slice() } else { &self.joined };
@@ -159,6 +172,8 @@ impl Columns {
         let Found { columns: scores, group: score_group } = for_score;
         let mut columns = Self::with_names(names.to_vec(), chosen.quoting);
         let (player, score) = (players[0], scores[0]);
+
+        // Several chosen columns are joined to one player. Several guessed columns are a tie.
         let alternatives = if chosen.player.is_some() { &players[..1] } else { &players };
         if alternatives.len() > 1 || scores.len() > 1 {
             let rivals = [alternatives[1..].to_vec(), scores[1..].to_vec()];
@@ -168,11 +183,14 @@ impl Columns {
         if players.contains(&score) {
             return Err(ColumnError::NotFound);
         }
+
         columns.player = player;
         columns.score = score;
         columns.player_rest = players[1..].to_vec();
         let may_have_namesakes = chosen.player.is_none() && group < IDS;
         columns.find_companions(&plain, may_have_namesakes);
+
+        // A weak name has all other columns as its rivals, except ranks, dates, ids and the like.
         let others = || (0..plain.len()).filter(|at| *at != score && !players.contains(at));
         let is_weak = [group >= WEAK, score_group >= WEAK_SCORES];
         let is_rival = |at: &usize| {
@@ -182,7 +200,7 @@ impl Columns {
         };
         let mut rivals: [Vec<_>; 2] =
             is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect());
-        // Beside a total, points may be those of the last round.
+        // Beside a column `Total`, a column `Points` may have only the points of the last round.
         let is_named_like_points = score_group == 1;
         if is_named_like_points {
             rivals[OF_SCORE].extend(others().filter(|at| plain[*at] == "total"));
@@ -191,7 +209,7 @@ impl Columns {
     }
 
     /// The columns of the player, and of the score, as far as an option or a clear name settles
-    /// them. The error is a chosen column that does not exist.
+    /// them. A list is empty if nothing does. The error is a chosen column that does not exist.
     pub(crate) fn named<'a>(
         &self,
         options: &'a Options,
@@ -206,6 +224,7 @@ impl Columns {
                     Ok(if is_clear { columns } else { Vec::new() })
                 }
                 (None, Some(missing)) => {
+                    // Without a header, no name can be wrong, but a number can.
                     let is_wrong = !self.names.is_empty() || missing.starts_with(char::is_numeric);
                     if is_wrong { Err(missing) } else { Ok(Vec::new()) }
                 }
@@ -220,7 +239,8 @@ impl Columns {
         ])
     }
 
-    /// Finds the metadata, and the columns that tell namesakes apart.
+    /// Finds the column with metadata, and those that could tell namesakes apart: `id` and
+    /// `neighbours`.
     pub(crate) fn find_companions(&mut self, plain: &[String], may_have_namesakes: bool) {
         self.may_have_namesakes = may_have_namesakes;
         self.metadata = plain.iter().position(|name| name == "metadata");
@@ -232,13 +252,16 @@ impl Columns {
             others().take(LISTED_MAX).filter(|at| self.is_name_part(*at)).take(2).collect();
     }
 
-    /// Whether a heading is one word that ends in that of the player, as `Vorname` and `Prénom` do.
+    /// Whether the name of a column is one word that ends in the name of the player's column, as
+    /// `Vorname` does beside `Name`, and `Prénom` beside `Nom`.
     pub(crate) fn is_name_part(&self, at: usize) -> bool {
         let (name, own) = (&self.names[at], &self.names[self.player]);
         name.chars().skip(1).all(char::is_lowercase) && name.ends_with(&own.to_lowercase())
     }
 
-    /// In a table, the rest of a name is next to it. The heading `player` is ours, and means all of it.
+    /// Adds the columns on both sides of the player's to `neighbours`, since a table has the rest
+    /// of a name next to it. The heading `player` needs none: our exports have whole names below
+    /// it.
     pub(crate) fn add_adjacent_neighbours(&mut self) {
         for at in [self.player + 1, self.player.wrapping_sub(1)] {
             let is_free =
@@ -256,7 +279,7 @@ impl Columns {
         rivals.dedup();
     }
 
-    /// Whether no row is refused because it lacks a part of this join.
+    /// Whether these columns can form the player without any row being refused for a missing key.
     pub(crate) fn can_join(&self, parts: &[usize]) -> bool {
         parts.len() == 1 || !parts.iter().any(|at| self.optional.contains(at))
     }
@@ -288,7 +311,8 @@ impl Columns {
         self.joined_name(&[at])
     }
 
-    /// Columns as an option joins them: by their numbers, if their names would select others.
+    /// The value of an option that chooses these columns, such as `"First+Last"`. It has their
+    /// numbers instead if their names would select other columns, or cannot be shown as they are.
     pub(crate) fn joined_name(&self, columns: &[usize]) -> String {
         let plain = normalize_names(&self.names);
         let usable = |at: &usize| {
@@ -310,13 +334,14 @@ impl Columns {
         }
     }
 
+    /// The end of the sentence that tells people how a file is read.
     pub(crate) fn reading(&self) -> String {
         let player = self.joined_name(&self.player_parts().collect::<Vec<_>>());
         let score = self.name(self.score);
         format!(", player in column {player}, score in column {score}")
     }
 
-    /// The candidates for the player, or the score, in ascending order.
+    /// The column that is taken for `part` and its rivals, in ascending order.
     pub(crate) fn candidates(&self, part: usize) -> Vec<usize> {
         let taken = if part == OF_PLAYER { self.player } else { self.score };
         let mut all = [&self.rivals[part][..], &[taken]].concat();
@@ -324,14 +349,17 @@ impl Columns {
         all
     }
 
+    /// Whether the table has only columns that our own exports have.
     pub(crate) fn are_of_export(&self) -> bool {
         let is_exported = |name: &String| ["player", "score", "metadata"].contains(&&**name);
         (1..=3).contains(&self.names.len()) && self.names.iter().all(is_exported)
     }
 
-    /// Whether a row is a header, and has other names in these columns.
+    /// Whether a record is the header of another table, and not a repetition of this table's. It
+    /// must have no numbers, and either this table's heading of the player, or any known heading
+    /// after a blank line (`is_after_gap`).
     pub(crate) fn is_other_header(&self, record: &Record, is_after_gap: bool) -> bool {
-        // The score first, because it decides for nearly all rows.
+        // The first test is only a shortcut: nearly all rows have a number as their score.
         if record.has_number(self.score) || record.has_numbers() {
             return false;
         }
@@ -347,7 +375,9 @@ impl Columns {
         filled.clone().count() > 1 && filled.clone().any(is_name) && headings(cells) != *own
     }
 
-    /// The column with this key of a later row. It is added if there are fewer than so many.
+    /// The column for a key that a later row of JSON has. An unknown key becomes a new column,
+    /// which is optional because earlier rows lack it. `None` if `columns_max` leaves no room for
+    /// it.
     fn adopt(&mut self, name: &String, columns_max: usize) -> Option<usize> {
         let known = self.names.iter().take(columns_max).position(|it| it == name);
         if known.is_none() && self.names.len() < columns_max {
@@ -366,7 +396,7 @@ impl Columns {
         }
     }
 
-    /// Adds the id and the rivals that only a later row has, up to so many columns.
+    /// Adds the id and the rivals that only a later row of JSON has. `self` is from the first row.
     pub(crate) fn adopt_companions(&mut self, later: &Self, columns_max: usize) {
         if let (None, Some(id)) = (self.id, later.id) {
             self.id = self.adopt(&later.names[id], columns_max);
@@ -378,7 +408,10 @@ impl Columns {
         }
     }
 
-    /// Whether a later row has the columns of this one. If it has clearer ones, that is a tie.
+    /// Whether a later row of JSON can be read by its own keys, `later`, given those of the first.
+    ///
+    /// If the first row's key is weak and the later row uses another, that key is added as a tied
+    /// rival, so that the user is asked. A weak key in place of a clear one does not agree.
     pub(crate) fn agrees_with(&mut self, later: &Self) -> bool {
         let pairs = [(self.player, later.player), (self.score, later.score)];
         for (part, (own, other)) in pairs.into_iter().enumerate() {
@@ -398,14 +431,15 @@ impl Columns {
     }
 }
 
-/// Asks for the columns, and lists those that there are.
+/// A message that asks the user to choose the columns, and lists their names.
 pub(crate) fn list_names<T: AsRef<str>>(names: &[T], options: &Options) -> String {
     let names: Vec<_> = names.iter().take(LISTED_MAX).map(|name| quoted(name.as_ref())).collect();
     let (names, advice) = (names.join(", "), choose_columns(options));
     format!("the player and the score are not found among {names}: {advice}")
 }
 
-/// Asks for the columns, with an example that leaves out what was given.
+/// The advice to choose the columns. Its example omits an option that the user has already given
+/// with that value.
 pub(crate) fn choose_columns(options: &Options) -> String {
     let given = [&options.player_column, &options.score_column];
     let mut example = Vec::new();

@@ -7,7 +7,8 @@ use super::record::{Cell, CellKind, Record, first_of_table};
 use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
 use super::{Format, RowError, fatal_error};
 
-/// As in a spreadsheet. A cell takes far more memory than its separator.
+/// The most columns of a record, as in a spreadsheet. The limit on its bytes is not enough, because
+/// a cell takes far more memory than the separator that makes it.
 const COLUMNS_MAX: usize = 1 << 14;
 
 pub(crate) fn format_name(separator: u8) -> String {
@@ -30,7 +31,8 @@ impl Split {
     }
 }
 
-/// The first records for each separator that the file may have.
+/// Splits `head`, the beginning of a file, at each separator that the file may have. The likeliest
+/// separator comes first.
 pub(crate) fn separator_candidates(head: &[u8], options: &Options) -> Vec<Split> {
     let separators = if let Some(given) = options.separator {
         given.text().bytes().filter(|byte| b",;\t|".contains(byte)).collect()
@@ -43,6 +45,7 @@ pub(crate) fn separator_candidates(head: &[u8], options: &Options) -> Vec<Split>
     };
     let split = |separator| Split { separator, records: first_records(head, separator, options) };
     let mut candidates: Vec<_> = separators.into_iter().map(split).collect();
+    // A comma is weak evidence even if it splits most lines, because names and numbers contain it.
     let comes_later = |split: &Split| split.separator == b',' || !split.splits_most_lines();
     candidates.sort_by_key(comes_later);
     candidates
@@ -59,7 +62,8 @@ fn declared_separator(head: &[u8]) -> Option<u8> {
 /// The first records that are not blank.
 fn first_records(head: &[u8], separator: u8, options: &Options) -> Vec<Record> {
     let Ok(mut text) = TextReader::open(head, Some("utf-8")) else { return Vec::new() };
-    // The last record may be cut off, and what cannot be read is told later.
+    // An error only ends the sample. The head may cut off its last record, and a real fault is
+    // reported when the rows are read.
     let records = std::iter::from_fn(|| next_record(&mut text, separator).ok()?);
     first_of_table(records, options.header_lines)
 }
@@ -76,6 +80,8 @@ pub(crate) fn next_record<R: Read>(
     if text.peek()?.is_none() {
         return Ok(None);
     }
+
+    // The short way, for a line without quotes. One cell too many lets `to_record` see the excess.
     if let Some(whole) = text.take_line_without(b'"') {
         let cell = |text: &str| Cell { text: trim_bare(text).to_owned(), ..Cell::default() };
         let cells = whole.split(char::from(separator)).map(cell).take(COLUMNS_MAX + 1).collect();
@@ -92,6 +98,8 @@ fn record_byte_by_byte<R: Read>(
 ) -> Result<Option<Record>, RowError> {
     let mut cells = Vec::new();
     let mut bytes_left = ITEM_BYTES_MAX;
+    // The state of the current cell: its text so far, whether it began with a quote, whether that
+    // quote is still open, and the length of the text when it was closed.
     let mut bytes = Vec::new();
     let mut is_quoted = false;
     let mut is_in_quotes = false;
@@ -110,6 +118,7 @@ fn record_byte_by_byte<R: Read>(
             return fatal_error(line, why);
         }
         match next {
+            // Within quotes, two quotation marks stand for one, and a single one closes them.
             Some(b'"') if is_in_quotes => match text.peek()? {
                 Some(b'"') => bytes.extend(text.next_byte()?),
                 _ => {
@@ -128,12 +137,14 @@ fn record_byte_by_byte<R: Read>(
                 may_open &= byte == b' ';
                 bytes.push(byte);
             }
+            // A separator, the end of the line or the end of the file ends the cell.
             end => {
-                // The closing quote may be between the bytes of a character.
+                // Split before decoding: in a bad file, the closing quote may be in the middle of a
+                // character, where a string could not be cut.
                 let after = if is_quoted { bytes.split_off(closed_at) } else { Vec::new() };
                 let cell = decode_utf8(line, std::mem::take(&mut bytes))?;
                 let after = decode_utf8(line, after)?;
-                // Spaces count in quotes only.
+                // Spaces at the ends of a cell are kept only within its quotes.
                 let cell = match is_quoted {
                     true => cell + after.trim_end(),
                     false => trim_bare(&cell).to_owned(),
@@ -142,6 +153,7 @@ fn record_byte_by_byte<R: Read>(
                 cells.push(Cell { text: cell, kind, is_aggregate: false });
                 is_quoted = false;
                 may_open = true;
+
                 if end == Some(b'\r') && text.peek()? == Some(b'\n') {
                     text.next_byte()?;
                 }
@@ -160,7 +172,7 @@ fn to_record(line: u64, cells: Vec<Cell>) -> Result<Option<Record>, RowError> {
     Ok(Some(Record { line, cells, ..Record::default() }))
 }
 
-/// Some programs fill cells up with NUL.
+/// Trims a cell without quotes. Some programs pad their cells with NUL.
 fn trim_bare(cell: &str) -> &str {
     cell.trim_matches(|c: char| c.is_whitespace() || c == '\0')
 }

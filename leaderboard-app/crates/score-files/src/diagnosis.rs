@@ -1,4 +1,5 @@
-//! Why no players and scores are found in a file. An option is advised only if it finds some.
+//! The messages that explain why no players and scores are found in a file, and what would help.
+//! `head` is the beginning of the file.
 
 use super::columns::choose_columns;
 use super::csv::Split;
@@ -11,13 +12,14 @@ const NO_COLUMNS: &str = "no columns with players and scores are found";
 
 const OR_ENCODING: &str = ". Or the file is not in UTF-8, and needs --encoding <NAME>";
 
-/// The notice that shows what the reader has seen; `None` if the file is empty.
+/// A sentence that shows the user how the file begins. `None` if the file is empty.
 pub(crate) fn first_line(head: &[u8]) -> Option<String> {
     let head = String::from_utf8_lossy(head);
     filled_lines(&head).next().map(|line| format!("The file begins with {}", quoted(line)))
 }
 
-/// `splits` has the first records for each separator of a table.
+/// The message for a text that fits no format. `splits` has its first records, once for each
+/// separator that a table may have.
 pub(crate) fn why_no_layout(head: &[u8], splits: &[Split], options: &Options) -> String {
     let mut first_cells =
         splits.iter().filter_map(|split| split.records.first()).map(|it| &*it.cells);
@@ -25,7 +27,8 @@ pub(crate) fn why_no_layout(head: &[u8], splits: &[Split], options: &Options) ->
         matches!(cells, [it] if it.kind == CellKind::Quoted && it.text.contains([',', ';', '\t']))
     });
     let table = splits.iter().find(|split| split.splits_most_lines());
-    // The look at the first records ends at a line that is not UTF-8.
+    // The records in `splits` end before the first line that is not UTF-8, so the encoding may be
+    // the real cause.
     let or_encoding = if options.encoding.is_none() { OR_ENCODING } else { "" };
 
     if let Some(Split { records, .. }) = table {
@@ -44,7 +47,7 @@ pub(crate) fn why_no_layout(head: &[u8], splits: &[Split], options: &Options) ->
     }
 }
 
-/// The same for the records of a table or a sheet.
+/// The message for a table or a sheet in whose first records no such columns are found.
 pub(crate) fn no_columns(records: &[Record], options: &Options) -> String {
     match records.iter().any(|it| it.filled() > 1 && it.has_numbers()) {
         true => format!("{NO_COLUMNS}: {}", choose_columns(options)),

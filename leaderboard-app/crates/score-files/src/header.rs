@@ -1,4 +1,10 @@
-//! The header of a table and its columns, from its first records: by their names, or by their cells.
+//! Finds the header of a table, and the columns of the player and the score, in its first records.
+//!
+//! The *header* is all that is above the first row of scores, titles included. A *heading* is the
+//! name of one column. `Header::by_names` looks for headings that are known, such as `Points`, or
+//! that the user has *chosen* with an option. Failing that, `Header::by_content` guesses from the
+//! cells. If several columns fit, the first is taken for the time being and the others are its
+//! *rivals*. The choice is then *open*, until a pass over all rows or the user settles it.
 
 use super::census::question_without_rows;
 use super::columns::{
@@ -13,13 +19,14 @@ use super::options::Options;
 use super::record::{Cell, Record};
 use super::{RowError, fatal_error, quoted};
 
-/// The columns of a file with bad rows.
+/// The headings of a list of refused rows, which an import writes so that they can be corrected.
 pub(crate) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
 
 /// The heading of display names in the files that we write.
 pub const DISPLAY_NAME_COLUMN: &str = "display_name";
 
-/// The text after `score` in that header, before the scale that the scores still need.
+/// In a list of refused rows, the heading of the scores may go on with this text and the scale that
+/// they still need, as in `score to scale by 1000`.
 pub(crate) const SCALED: &str = " to scale by ";
 
 /// How many records below a header may still belong to it.
@@ -28,13 +35,13 @@ const DEPTH_MAX: usize = 3;
 #[derive(Debug, Default)]
 pub(crate) struct Header {
     pub columns: Columns,
-    /// Its last line; 0 if the table has no header.
+    /// The last line of the header; 0 if the table has none.
     pub line: u64,
-    /// There may be rows up to that line.
+    /// No heading proves that the header ends at `line`, so rows of scores may be skipped with it.
     pub is_guess: bool,
     /// The number of columns.
     pub width: usize,
-    /// If it is that of a list of refused rows, the scale of their import.
+    /// `Some` if the table is such a list.
     pub refused_list: Option<RefusedList>,
 }
 
@@ -46,23 +53,28 @@ pub(crate) struct RefusedList {
 }
 
 impl Header {
-    /// Finds the columns by their names or numbers. `None` if they are not there.
+    /// Finds the first record that has known or chosen headings for both columns. An option may
+    /// also choose a column by its number. `None` if no record fits.
     pub(crate) fn by_names(
         records: &[Record],
         options: &Options,
     ) -> Result<Option<Self>, RowError> {
         let selection = ColumnSelection::from_options(options);
+        // The first record in which several headings fit equally well, with its line.
         let mut first_tie = None;
         let mut most_filled_above = 1;
         for record in records {
             let (line, width, names) = (record.line, record.cells.len(), record.texts());
-            // A list of refused rows has its own columns, whatever those of the file were.
+
+            // A list of refused rows has fixed columns. The options may name those of the original
+            // file, and are ignored.
             if let refused_list @ Some(_) = refused_list(&names) {
                 let mut columns = Columns::by_position(2, 3);
                 columns.metadata = Some(4);
                 columns.names = names;
                 return Ok(Some(Self { columns, line, width, refused_list, is_guess: false }));
             }
+
             let is_by_number = options.player_column.is_some()
                 && options.score_column.is_some()
                 && chosen(options).all(|it| column_by_number(record, it).is_some());
@@ -73,7 +85,8 @@ impl Header {
                     if is_by_number
                         && (names[it.player].is_empty() || names[it.score].is_empty()) => {}
                 Ok(mut columns) => {
-                    // Numbers of columns fit any row, also the first one with a score.
+                    // Column numbers fit any record, so this one may be the first row of scores.
+                    // The header then ends in the line above.
                     let has_number = record.has_number(columns.score);
                     let is_row =
                         is_by_number && has_number && !is_known_column(&names[columns.player]);
@@ -90,8 +103,10 @@ impl Header {
             }
             most_filled_above = most_filled_above.max(record.filled());
         }
+
         let Some((line, tied)) = first_tie else { return Ok(None) };
-        // That question also offers the columns whose names say nothing.
+        // The user must break the tie. If the cells leave the choice open too, prefer that result:
+        // its question also offers the columns whose headings are unknown.
         let below = &records[records.partition_point(|it| it.line < line)..];
         match Self::by_content(below, options)? {
             Some(header) if header.has_open_choice() || options.has_ruled_out() => Ok(Some(header)),
@@ -110,7 +125,9 @@ impl Header {
         };
         let rows = if heading.is_some() { below_line(records, first.line) } else { records };
         let (width, names) = (first.cells.len(), first.texts());
-        // Below a heading such as `Score`, most players may lack a result.
+
+        // A column of scores has mostly numbers. Below a heading such as `Score`, one number is
+        // enough, since most players may lack a result.
         let is_headed = |at| heading.is_some_and(|heading| may_name_scores(heading.text(at)));
         let may_have_scores = |at| {
             mostly(rows, |row| row.has_number(at))
@@ -121,6 +138,7 @@ impl Header {
         }
         let mut columns =
             Columns::with_names(heading.map_or_default(Record::texts), options.quoting);
+        // Each list is empty unless an option or a clear heading settles that column.
         let [player, score] = columns.named(options, width).or_else(|wanted| {
             let why = format!(
                 "there is no column {}, so {}",
@@ -129,6 +147,7 @@ impl Header {
             );
             fatal_error(first.line, why)
         })?;
+
         let [mut players, mut scores] = candidates(heading, rows, width, [&player, &score]);
         players.retain(|at| options.ruled_out[OF_PLAYER].binary_search(at).is_err());
         scores.retain(|at| options.ruled_out[OF_SCORE].binary_search(at).is_err());
@@ -141,7 +160,9 @@ impl Header {
         columns.is_open = [!players.is_empty(), !scores.is_empty()];
         columns.rivals = [players, scores];
         columns.player_rest = player.iter().skip(1).copied().collect();
-        // Two unknown words may be a player without a score, who is to be listed as refused.
+
+        // A record of just two unknown words may be a player without a score. It is treated as a
+        // row, so that it shows up among the refused rows.
         let is_header = heading.is_some()
             && (first.filled() > 2
                 || chosen(options).next().is_some()
@@ -159,28 +180,33 @@ impl Header {
         }))
     }
 
+    /// Whether several columns could still have the player, or several the score.
     pub(crate) fn has_open_choice(&self) -> bool {
         self.columns.is_open.contains(&true)
     }
 
-    /// Notes the columns whose cells speak against the heading of the score: times, if the board
-    /// expects those, and several columns of numbers over which that heading may be merged.
+    /// Adds rivals to a column of scores that was found by its heading, if the cells cast doubt on
+    /// it. The heading may be merged over several columns of numbers. Or the board expects times,
+    /// and only other columns have some.
     pub(crate) fn find_rival_scores(&mut self, records: &[Record], expects_times: bool) {
         let rows = below_line(records, self.line);
         let Columns { names, score, .. } = &self.columns;
-        // The heading `score` is ours.
+        // Our own exports have the heading `score`, so it is never doubted.
         if self.refused_list.is_some()
             || self.columns.is_open[OF_SCORE]
             || names.get(*score).is_none_or(|it| it == "score")
         {
             return;
         }
+
+        // A merged heading is in the first of its columns, and leaves the others without one.
         let is_spanned =
             |at: &usize| names[*at].is_empty() && mostly(rows, |it| it.has_number(*at));
         let mut rivals: Vec<_> = (score + 1..names.len()).take_while(is_spanned).collect();
         if rivals.len() < 2 {
             rivals.clear();
         }
+
         let has_times =
             |at: &usize| rows.iter().any(|it| it.text(*at).contains(':') && it.has_number(*at));
         if expects_times && !has_times(score) {
@@ -189,7 +215,9 @@ impl Header {
         self.columns.add_rival_scores(rivals);
     }
 
-    /// Asks if one of the first rows looks like more of a header whose end was guessed.
+    /// If the end of the header is a guess, fails with a question when one of the first rows would
+    /// count as a score but looks like headings: its name ends in a word such as `Player`, or it
+    /// has a word above a column of numbers.
     pub(crate) fn check_end(&self, records: &[Record]) -> Result<(), RowError> {
         let rows = below_line(records, self.line);
         for (at, row) in rows.iter().enumerate().take(DEPTH_MAX).rev() {
@@ -229,7 +257,8 @@ fn first_pair(players: &[usize], scores: &[usize]) -> Option<(usize, usize)> {
     None
 }
 
-/// The columns that can have the player, and the score, where names have not settled that.
+/// The columns that could have the player, and those that could have the score. `player` and
+/// `score` are the columns that an option or a heading has settled, and are empty otherwise.
 fn candidates(
     heading: Option<&Record>,
     rows: &[Record],
@@ -245,15 +274,19 @@ fn candidates(
             && !score.contains(at)
             && rows.iter().any(|it| !it.text(*at).is_empty())
     });
+    // The first column of text is the likeliest player, so it is no candidate for the score.
     let first_text =
         if player.is_empty() { free.clone().find(|at| !is_numeric(*at)) } else { None };
-    // Scores in an unknown notation, or with many gaps, must not leave the choice to another column.
+
+    // Any digit is enough. Otherwise scores in an unknown notation, or with many empty cells, would
+    // leave another column as the only candidate.
     let may_be_score = |at: &usize| {
         let has_digits = rows.iter().any(|row| row.text(*at).contains(char::is_numeric));
         has_digits && !is_rank(*at) && Some(*at) != first_text
     };
     let scores: Vec<_> =
         if score.is_empty() { free.clone().filter(may_be_score).collect() } else { score.to_vec() };
+
     let may_be_player = |at: &usize| {
         let is_before_text = first_text.is_some_and(|text| *at < text);
         let may_have_ids = is_before_text && scores.binary_search(at).is_err() && !is_rank(*at);
@@ -270,7 +303,7 @@ fn mostly(rows: &[Record], test: impl Fn(&Record) -> bool) -> bool {
     2 * rows.iter().filter(|row| test(row)).count() > rows.len()
 }
 
-/// The fullest record above the first row with a number.
+/// The record that most likely has the headings: the fullest one above the first row with a number.
 pub(crate) fn heading(records: &[Record]) -> Option<&Record> {
     let is_above = |it: &&Record| it.is_joined || !it.has_numbers();
     let above = records.iter().filter(|it| it.filled() > 1).take_while(is_above);
@@ -290,7 +323,8 @@ fn counts_rows(rows: &[Record]) -> bool {
     true
 }
 
-/// Makes one record of a header of several rows. A column gets the lowest of its headings.
+/// Makes one record of a header of several rows, such as `Rounds` above `1` and `2`. Each column
+/// gets the lowest of its headings.
 pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> Vec<Record> {
     let mut at = 0;
     while let [upper, lower, below @ ..] = &mut records[at..] {
@@ -313,7 +347,9 @@ pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> V
     records
 }
 
-/// Whether `lower` is no part of the header: the options say so, or it has a player.
+/// Whether the header ends with `upper`, so that `lower` must not be joined to it. That is so if
+/// `--header-lines` says it, if joining would replace a heading that the user has chosen, or if
+/// `lower` has a player below a heading such as `Name`.
 fn ends_header(upper: &Record, lower: &Record, options: &Options) -> bool {
     let replaces = |at: &usize| !is_empty_or_repeats(lower.text(*at), upper.text(*at));
     let names: Vec<_> = chosen(options).collect();
@@ -346,7 +382,8 @@ fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
                 !lower.text(*at).is_empty() && below.iter().any(|row| row.has_number(*at))
             })
     };
-    // Rounds may be headed 1, 2, 3. Unlike a row of scores, such a record has no name.
+    // `lower` may have numbers, since rounds may be headed 1, 2, 3. Unlike a row of scores, it then
+    // has nothing in the first column, and nothing above a column of words.
     let has_name = |at| !lower.text(at).is_empty() && below.iter().all(|row| row.has_word(at));
     upper.filled() > 1
         && !upper.has_numbers()
@@ -354,7 +391,7 @@ fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
         && (!lower.has_numbers() || lower.text(0).is_empty() && !columns.any(has_name))
 }
 
-/// If this is the header of a list of refused rows, their scale.
+/// Recognises the headings of a list of refused rows.
 fn refused_list(names: &[String]) -> Option<RefusedList> {
     let names = match names {
         [others @ .., last] if last == DISPLAY_NAME_COLUMN => others,
@@ -378,14 +415,17 @@ fn chosen(options: &Options) -> impl Iterator<Item = &str> {
         .chain(options.score_column.as_deref())
 }
 
-/// The column that was chosen by its number, from 0; `None` if it was not, or there are fewer.
+/// The index of the column, if `chosen` is the number (from 1) of a column that the record has.
 fn column_by_number(record: &Record, chosen: &str) -> Option<usize> {
     let number: usize = chosen.parse().ok()?;
     if (1..=record.cells.len()).contains(&number) { Some(number - 1) } else { None }
 }
 
-/// The cells, as names of columns. A column that was chosen by its number is called like that; other
-/// cells are not, but a header may have numbers as names, such as years.
+/// The cells of a record, prepared for a search by name.
+///
+/// A column that was chosen by its number gets that number as its name. Any other cell with that
+/// text is cleared, so that the score `2` is not taken for the column `2`. The exception is a year
+/// such as `2024`, which is a real heading if the record `may_be_header`.
 fn column_names(record: &Record, options: &Options, may_be_header: bool) -> Vec<String> {
     let mut names = record.texts();
     for chosen in chosen(options) {

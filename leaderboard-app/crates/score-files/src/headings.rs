@@ -1,10 +1,13 @@
 //! The headings that say what a column has.
+//!
+//! The lists hold *normalised* headings: only their letters and digits, in lower case. `PLAYER` and
+//! `SCORE` are divided into groups, from the clearest headings to the vaguest.
 
-/// The field that has the key of a row in a JSON object.
+/// In JSON such as `{"ada": 41}`, the keys form a column with this name.
 pub(crate) const KEY: &str = "key";
 
-/// Names of the column with the player, the clearest first, without spaces and signs. A column of
-/// a later group counts only if there is none of an earlier one.
+/// Headings of the column with the player. A heading of a later group counts only if the table has
+/// none of an earlier group.
 pub(crate) const PLAYER: [&[&str]; 6] = [
     &["player"],
     &[
@@ -65,13 +68,14 @@ pub(crate) const PLAYER: [&[&str]; 6] = [
     &[KEY],
 ];
 
-/// From this group of [`PLAYER`] on, a name is weak: a column of an unknown name could be meant as well.
+/// The index of the first *weak* group of [`PLAYER`]. Beside a weak heading such as `Team`, a
+/// column with an unknown heading could have the player as well.
 pub(crate) const WEAK: usize = 3;
 
-/// The same for [`SCORE`].
+/// The index of the first weak group of [`SCORE`].
 pub(crate) const WEAK_SCORES: usize = 2;
 
-/// From this group of [`PLAYER`] on, a column tells players of one name apart.
+/// The index of the first group of [`PLAYER`] with ids, which tell players of one name apart.
 pub(crate) const IDS: usize = 4;
 
 const RANKS: [&str; 6] = ["rank", "pos", "position", "place", "platz", "rang"];
@@ -82,8 +86,8 @@ pub(crate) fn is_neither(name: &str) -> bool {
         || ["no", "nr", "date", "timestamp", "country", "metadata"].contains(&name)
 }
 
-/// Whether a heading, or its last word, describes a player, as those of result lists do. Such a column is
-/// the player or the score only if no other can be.
+/// Whether a heading, or its last word, names an attribute of a player, such as `City` or `Age` in
+/// the results of a race. Such a column is taken for the player or the score only if no other fits.
 pub(crate) fn is_attribute(text: &str) -> bool {
     const ATTRIBUTES: [&str; 12] = [
         "category",
@@ -101,11 +105,12 @@ pub(crate) fn is_attribute(text: &str) -> bool {
     ];
     let is_listed = ends_in(text, |name| is_neither(name) || ATTRIBUTES.contains(&name));
     (is_listed || is_trait(text) || is_start_number(text))
-        // As in `Points this year`.
+        // `Points this year` ends in an attribute, but has scores.
         && !text.split([' ', '_']).any(may_name_scores)
 }
 
-/// Whether a heading is that of an attribute whose values do not compete, as cities may.
+/// Whether a heading names an attribute that cannot itself be a competitor. Cities may be ranked
+/// against each other, but ages are not.
 pub(crate) fn is_trait(text: &str) -> bool {
     ends_in(text, |name| ["age", "gender", "pace", "sex"].contains(&name))
 }
@@ -114,8 +119,8 @@ pub(crate) fn is_start_number(text: &str) -> bool {
     ends_in(text, |name| ["bib", "bibno", "no", "nr", "num", "number", "startnr"].contains(&name))
 }
 
-/// Whether a heading is that of a part of a person's name. Other names may be in a title, as
-/// `Tournament name` is.
+/// Whether a heading is that of a first or a last name. Not every text that ends in `name` will do,
+/// because a title above the table may say `Tournament name`.
 pub(crate) fn is_part_of_name(text: &str) -> bool {
     const PARTS: [&str; 6] =
         ["firstname", "givenname", "forename", "lastname", "familyname", "surname"];
@@ -204,7 +209,7 @@ pub(crate) fn is_rank(text: &str) -> bool {
     RANKS.contains(&&*normalize_name(text))
 }
 
-/// Whether a text is the name of a column.
+/// Whether a text is a known heading of players or of scores.
 pub(crate) fn is_known_column(text: &str) -> bool {
     let name = normalize_name(text);
     PLAYER.iter().chain(&SCORE).any(|group| group.contains(&&*name))

@@ -1,4 +1,8 @@
-//! Lines such as `ada: 41` and `ada 41`, as small games keep their high scores.
+//! Plain lines such as `ada: 41` and `ada 41`, in which small games keep their high scores.
+//!
+//! Each line is cut in two, a name and a score. If the name then looks as if it held further
+//! fields, as in `900 ada 3`, the import stops and asks the user to confirm the separator. `head`
+//! is the beginning of the file.
 
 use std::io::Read;
 
@@ -11,13 +15,15 @@ use super::{BadRow, Cells, RowError, Separator, fatal_error, quoted};
 /// How many lines are looked at to find the separator.
 const LOOK_AT: usize = 50;
 
-/// The separators of such lines. Names and times contain them too, so they make no table.
+/// The separators of plain lines. Names and times contain these characters too, so a line is cut at
+/// only one of them, and never into the cells of a table.
 pub(crate) const SEPARATORS: [Separator; 4] =
     [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space];
 
 pub(crate) const ONLY_TWO_CELLS: &str = "the separators colon, equals, dash and space cut a line \
     only in two, a player and a score: for more columns, put commas or tabs between them";
 
+/// One way to read plain lines.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lines {
     separator: Separator,
@@ -25,7 +31,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// The ways in which most of the first lines have a name and a score.
+    /// The ways to read the file in which most of its first lines have a name and a score. If the
+    /// user has given a separator, one such line is enough.
     pub(crate) fn candidates(head: &[u8], options: &Options) -> Vec<Self> {
         let head = String::from_utf8_lossy(head);
         let lines: Vec<&str> = filled_lines(&head).take(LOOK_AT).collect();
@@ -33,15 +40,19 @@ impl Lines {
         let fits = |it: &Self| {
             let names = lines.iter().filter(|line| !is_number(line));
             let names: Vec<_> = names.filter_map(|line| it.split(line)).collect();
-            // `Name: ada`, `Score: 41` and `Level: 3` are about one player.
+            // If a "name" is `Score`, the lines are the fields of one player, as in `Name: ada`,
+            // `Score: 41` and `Level: 3`.
             2 * names.len() > lines.len()
                 && !names.iter().any(|(name, _)| normalize_name(name) == "score")
         };
+        // A plain line has only the columns 1 and 2, so an option that chooses another rules it
+        // out.
         let is_player_first = options.player_column.as_deref().is_none_or(|it| it == "1")
             && options.score_column.as_deref().is_none_or(|it| it == "2");
         if !is_score_first && !is_player_first {
             return Vec::new();
         }
+
         let mut all: Vec<_> = SEPARATORS
             .into_iter()
             .map(|separator| Self { separator, is_score_first })
@@ -50,7 +61,8 @@ impl Lines {
                 None => options.format.is_none() && fits(it),
             })
             .collect();
-        // The colons of `ada 0:01:08` belong to its time.
+
+        // If the board expects times, the colons of `ada 0:01:08` belong to the time.
         let has_time = |it: &Self| {
             lines.iter().filter_map(|line| it.split(line)).any(|(_, score)| score.contains(':'))
         };
@@ -59,14 +71,18 @@ impl Lines {
         {
             all.retain(|it| it.separator != Separator::Colon);
         }
-        // No choice among them would be right, so the question is about the fields.
+
+        // If each way leaves several fields in the name, no choice among them would be right. Keep
+        // only the last, so that `next_row` asks about the fields instead.
         if all.len() > 1 && !all.iter().any(|it| it.has_two_fields(&head)) {
             all.drain(..all.len() - 1);
         }
         all
     }
 
-    /// The options that read some of the lines, if there are any, with the first player that they give.
+    /// Advice for a file in which no format was found: the options that the user must add to have
+    /// some of its lines read, and the first player that they give. `None` if no options would
+    /// help.
     pub(crate) fn remedy(head: &str, options: &Options) -> Option<String> {
         let both =
             |separator| [false, true].map(|is_score_first| Self { separator, is_score_first });
@@ -109,11 +125,13 @@ impl Lines {
             let (score, name) = pair(line.find(separator)?);
             (name, score)
         } else {
-            // A time has up to two colons of its own.
+            // The score is at the end, and a time has up to two colons of its own. So try the last
+            // separators, and take the longest ending that is a number.
             let most = if self.separator == Separator::Colon { 3 } else { 1 };
             let from_right = line.rmatch_indices(separator).take(most).map(|(at, _)| pair(at));
             from_right.filter(|(_, score)| is_number(score)).last()?
         };
+        // In `ada: 41`, the space only pads the real separator.
         let is_other_separator = self.separator == Separator::Space
             && (name.ends_with([':', '=', ',', ';', '|'])
                 || name.ends_with(" -")
@@ -121,7 +139,7 @@ impl Lines {
         (is_number(score) && !name.is_empty() && !is_other_separator).then_some((name, score))
     }
 
-    /// The option that chooses this reading, and the first player that it gives.
+    /// The option that chooses this way to read the lines, and the first player that it gives.
     pub(crate) fn option(self, head: &[u8]) -> String {
         self.offer(
             &format!("--separator {}", self.separator.name()),
@@ -134,6 +152,7 @@ impl Lines {
         format!("{options} (for the player {})", quoted(player))
     }
 
+    /// Describes the format for people.
     pub(crate) fn reading(self) -> String {
         let order = if self.is_score_first { "score and player" } else { "player and score" };
         format!("lines of {order}, separated by {:?}", self.separator.text())
@@ -149,8 +168,10 @@ impl Lines {
             if whole.is_empty() {
                 continue;
             }
+            // A line without a score gets an empty one, for which it is refused later.
             let (name, score) = self.split(whole).unwrap_or((whole, ""));
-            // `ada:58:30` has a time only if one is expected.
+            // `ada:58:30` may have a time or two numbers. It counts as a time if the board expects
+            // times, or if there is a scale.
             let may_be_two_numbers = score.contains(self.separator.text())
                 && self.separator == Separator::Colon
                 && !whole.contains(": ")
@@ -168,6 +189,7 @@ impl Lines {
                 );
                 return fatal_error(line, why);
             }
+
             let has_total_label =
                 super::totals::is_total_label(name) && options.separator.is_none();
             let row =
@@ -176,7 +198,8 @@ impl Lines {
                 row,
                 mark: options.decimal_mark,
                 has_total_label,
-                // The given separator has confirmed that a number alone is an id, and no rank.
+                // This leads to a warning. A name that is only a number needs none: by giving the
+                // separator, the user has confirmed that it is an id, and no rank.
                 has_more_fields: has_more_fields && name.parse::<u64>().is_err(),
                 ..Cells::default()
             }));
@@ -185,9 +208,9 @@ impl Lines {
     }
 }
 
-/// Whether the name of a plain line has any separator or a number in it.
+/// Whether what was taken for a name may be several fields: it has a separator or a number in it.
 fn has_several_fields(name: &str) -> bool {
-    // Ranks, dates and times too.
+    // This includes ranks, dates and times, such as `3.` or `2026-03-14`.
     let is_numeric = |word: &str| {
         word.contains(char::is_numeric) && !word.contains(char::is_alphabetic) || is_number(word)
     };

@@ -1,13 +1,15 @@
-//! Options that a question offers with a text from the file.
+//! Quotes for the options that a message offers, such as `--player-column "Full name"`. The value
+//! comes from the file, so it may have any characters.
 
 use leaderboard_app_ops::advice::{self, ShellWord};
 
-/// How a text from the file stands in an offer. Double quotes show where it ends in a sentence.
+/// How the value of an offered option is quoted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Quoting {
+    /// Always in double quotes, which show where the value ends in a sentence.
     #[default]
     Plain,
-    /// People paste the offer into a shell.
+    /// People paste the option into a shell, so double quotes are used only where they are safe.
     Shell,
 }
 
@@ -23,7 +25,8 @@ impl Quoting {
         self.in_double_quotes(text).unwrap_or_else(|| ShellWord(text).to_string())
     }
 
-    /// The text in double quotes, unless its reader would take that for something else.
+    /// `None` if the text is for a shell and needs more care: the shell would interpret some of its
+    /// characters within double quotes, or a leading dash would make it look like an option.
     fn in_double_quotes(self, text: &str) -> Option<String> {
         let quoted = format!("{text:?}");
         let is_safe_in_shell = !text.starts_with('-') && !quoted.contains(['$', '`', '!', '\\']);

@@ -1,4 +1,5 @@
-//! The answers to the questions that a file can raise.
+//! The options of an import. If a file can be read in several ways, the import stops with a
+//! question, and the user answers by giving one of these options.
 
 use clap::ValueEnum;
 
@@ -18,14 +19,16 @@ pub struct Options {
     pub player_column: Option<String>,
     /// The column with the score.
     pub score_column: Option<String>,
-    /// The column with the players' display names. It has no say in how players and scores are read.
+    /// The column with the players' display names. It does not affect how the other columns are
+    /// chosen or read.
     pub name_column: Option<String>,
+    /// The power of ten by which each score is multiplied, since a board stores whole numbers.
     pub scale: Option<Scale>,
     /// The scale that the board's rules imply: [`Scale::of_board`].
     pub board_scale: Option<Scale>,
     /// The board's name, for advice.
     pub board_name: Option<String>,
-    /// Whether the board has scores, and so keeps its decimals.
+    /// Whether the board already has scores, so that its number of decimals cannot change.
     pub board_has_scores: bool,
     pub separator: Option<Separator>,
     /// The list or object with the rows of a JSON file, as in `levels.easy`.
@@ -42,12 +45,15 @@ pub struct Options {
     pub hidden: Option<Inclusion>,
     /// The number of lines above the first row of a table.
     pub header_lines: Option<u64>,
+    /// How a message quotes a text from the file when it offers that text as an option's value.
     pub quoting: Quoting,
-    /// The scale that the score with the most decimals needs, as an earlier pass has found it.
+    /// The scale that the score with the most decimals needs. An earlier pass over the file sets
+    /// it.
     pub(crate) finest_scale: Option<Scale>,
-    /// Headers have one row, and names keep their spaces, as in release 0.1.1.
+    /// Read as release 0.1.1 did: a header has only one row, and names keep their outer spaces.
     pub(crate) is_legacy: bool,
-    /// The columns that an earlier pass has ruled out for the player, and for the score, in ascending order.
+    /// The columns that an earlier pass over the file has ruled out: first those for the player,
+    /// then those for the score. Each list is in ascending order.
     pub(crate) ruled_out: [Vec<usize>; 2],
 }
 

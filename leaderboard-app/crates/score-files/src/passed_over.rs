@@ -1,7 +1,10 @@
-//! The columns that a guess of the player has passed over. An import always offers them. It asks
-//! first only if the column that it has taken is evidently wrong.
+//! The columns that were passed over when the player's column was guessed.
 //!
-//! Scripts rely on which files are a question, so [`PassedOver::speaks_against_guess`] must not grow.
+//! The guess may be wrong, so an import always offers these columns. It normally does so in a
+//! *notice*, and goes on. It stops with a *question* only if the guess is evidently wrong.
+//!
+//! Scripts rely on which files are imported without a question, so
+//! [`PassedOver::speaks_against_guess`] must not gain further cases.
 
 use super::census::Census;
 use super::columns::{Columns, LISTED_MAX, OF_PLAYER};
@@ -11,13 +14,16 @@ use super::options::Options;
 
 pub(crate) struct PassedOver<'a> {
     columns: &'a Columns,
+    /// Has the first cells of each column, and counts the different players that a column gives.
     census: &'a Census,
-    /// In ascending order.
+    /// The columns that were passed over, in ascending order.
     others: Vec<usize>,
 }
 
 impl<'a> PassedOver<'a> {
-    /// `left` has the columns that can still have the player, and the score.
+    /// `players` and `scores` are the columns that can still have the player and the score. They
+    /// are not passed over, with one exception: a column of start numbers that is only one of
+    /// several candidates for the score.
     pub(crate) fn find(
         columns: &'a Columns,
         census: &'a Census,
@@ -28,6 +34,7 @@ impl<'a> PassedOver<'a> {
         if options.player_column.is_some() {
             return found;
         }
+        // Unless a known heading has settled the player, columns of ids are offered too.
         let is_guess = players.len() > 1 || !may_name_players(found.heading(columns.player));
         let is_offered = |at: &usize| {
             let was_candidate = options.ruled_out[OF_PLAYER].binary_search(at).is_ok()
@@ -42,7 +49,7 @@ impl<'a> PassedOver<'a> {
         found
     }
 
-    /// The notice that offers them, if the import does not ask for their sake.
+    /// The notice that offers the columns, for an import that does not ask `question`.
     pub(crate) fn notice(&self) -> Option<String> {
         let lines = self.offer(&self.others);
         if lines.is_empty() {
@@ -60,6 +67,9 @@ impl<'a> PassedOver<'a> {
         Some(format!("several columns could have the player; choose one:{lines}"))
     }
 
+    /// Whether the guessed column is evidently wrong. Either it has quantities of one unit, and
+    /// another column has text. Or it has a heading such as `Age` or `Gender`, and another column
+    /// gives more players.
     fn speaks_against_guess(&self) -> bool {
         let taken = self.columns.player;
         let heading = self.heading(taken);
@@ -88,6 +98,7 @@ impl<'a> PassedOver<'a> {
         self.census.players(&[at]) > self.census.players(&[self.columns.player])
     }
 
+    /// Whether the first cells merely number the rows, from 0 or from 1.
     fn counts_rows(&self, at: usize) -> bool {
         let counts_from = |first: u64| {
             self.census.first_cells(at).zip(first..).all(|(it, n)| it.parse() == Ok(n))
@@ -114,7 +125,8 @@ impl<'a> PassedOver<'a> {
     }
 }
 
-/// The unit of a quantity, such as `51%`, `10.5 km` or `4:38/km`. A whole number may be an id.
+/// The unit of a quantity, such as `51%`, `10.5 km` or `4:38/km`. Apart from a percentage, a whole
+/// number with a suffix is not taken for a quantity, because it may be an id.
 fn unit_of_measure(text: &str) -> Option<&str> {
     let unit_start = text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c))?;
     let (number, unit) = text.split_at(unit_start);

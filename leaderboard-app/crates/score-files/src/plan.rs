@@ -1,4 +1,12 @@
 //! The first pass over a file. It gathers the evidence of all rows, and settles how they are read.
+//!
+//! One row cannot show which columns are meant, in which *notation* the scores are written (is
+//! `1.234` a fraction?), or whether it is a *total* of other rows. If all rows together leave such
+//! a matter undecided, the result is a *question*: a `RowError::Stop` that names the options which
+//! would decide it. What is assumed without a question is told in a *notice*.
+//!
+//! The pass is repeated if it rules out some columns or infers the decimal mark, because the cells
+//! must then be read anew.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek, SeekFrom};
@@ -22,9 +30,11 @@ use super::{Cells, RowError, Separator, fatal_error, quoted, with_notices};
 /// All that the reading of a row takes from other rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadingPlan {
-    /// With the decimal mark and the scale that the file implies.
+    /// The user's options, completed by what the file implies, such as the decimal mark and the
+    /// scale.
     pub options: Options,
-    /// `None` if each cell is read alone.
+    /// `None` if the plan needs another pass. The legacy reader, which reads each cell alone, has
+    /// none either.
     pub notation: Option<Notation>,
     /// The lines that sum up others.
     pub totals: BTreeSet<u64>,
@@ -49,7 +59,7 @@ impl ReadingPlan {
                 plan
             }
         };
-        // With the columns or the decimal mark, which are known now, all cells give their evidence.
+        // The pass has only narrowed the columns or found the decimal mark. Repeat it with those.
         if plan.notation.is_none() { Self::of(input, plan.options) } else { Ok(plan) }
     }
 
@@ -58,6 +68,7 @@ impl ReadingPlan {
         Self { options, ..Self::default() }
     }
 
+    /// Makes one pass over the rows.
     fn examine(input: Input<impl Read + Seek>, mut options: Options) -> Result<Self, RowError> {
         let mut rows = Rows::open(input, &options)?;
         let mut findings = Findings::default();
@@ -68,9 +79,13 @@ impl ReadingPlan {
                 return fatal_error(1, "the rows are from an import with another --scale: omit it");
             }
             options.scale = list.scale.or(options.scale);
+            // A list of refused rows is a small part of another file, so neither the sizes of its
+            // scores nor their sums are evidence.
             findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }
+
+        // `stop` is the question of a row at which the pass could not go on.
         let stop = loop {
             match rows.next_row(&options) {
                 Ok(Some(cells)) if cells.is_total => {}
@@ -81,28 +96,37 @@ impl ReadingPlan {
                 Err(error) => return Err(error),
             }
         };
+
         let has_open_choice = rows.header().is_some_and(Header::has_open_choice);
         match (findings.conclude(&rows, options), stop) {
+            // A stop is not lost: whoever reads the rows by this plan comes to it again.
             (Ok(plan), _) => Ok(plan),
             (Err(question), None) => Err(question),
+            // The user has to choose among the columns anyway, so both questions are asked.
             (Err(question), Some(stop)) if has_open_choice => {
                 Err(join_questions(vec![question, stop]))
             }
+            // The findings cover only the rows above the stop, so their question may be needless.
             (Err(_), Some(stop)) => Err(stop),
         }
     }
 }
 
+/// The evidence of the rows so far.
 #[derive(Default)]
 struct Findings {
+    /// How the scores are written.
     scores: ColumnShapes,
     totals: Totals,
+    /// Whether rows with one name may be different people.
     namesakes: Namesakes,
+    /// What is in the other columns that could have the player or the score.
     rivals: Rivals,
+    /// The cells of all columns, to tell how many players each choice of columns would give.
     census: Census,
     /// The line and the player of the first row with a score.
     first_row: Option<(u64, String)>,
-    /// The same of the first line with more than two fields.
+    /// The line and the player of the first plain line that may have more than two fields.
     first_long_line: Option<(u64, String)>,
     /// The question about the first name that may include a score, in a table without headings.
     unclear_name: Option<RowError>,
@@ -117,7 +141,9 @@ impl Findings {
             Some(_) => {}
             None => self.totals.has_unreadable = true,
         }
-        // A repeated header, or a row without a score, says nothing about columns or people.
+
+        // A repeated header, or a row without a score, says nothing about columns or people. While
+        // several columns could have the score, a number in any column will do.
         let has_score = rows.columns().is_some_and(|columns| {
             cells.record.has_number(columns.score)
                 || columns.is_open[OF_SCORE] && cells.record.has_numbers()
@@ -128,6 +154,7 @@ impl Findings {
         if self.first_long_line.is_none() && cells.has_more_fields {
             self.first_long_line = Some((cells.row.line, cells.row.player.clone()));
         }
+
         let Some(columns) = rows.columns() else { return };
         if has_score {
             self.rivals.observe(&cells.record, columns);
@@ -165,21 +192,27 @@ impl Findings {
                 quoted(player)
             ));
         }
+
         if let Some(columns) = rows.columns() {
+            // The columns that can still have the player, and those that can still have the score.
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
-            // Only once, so that a file takes a bounded number of passes.
+            // Columns are ruled out only once, so that a file takes a bounded number of passes.
             if !options.has_ruled_out() {
                 rule_out(columns, &left, &mut options);
                 if options.has_ruled_out() {
                     return Ok(ReadingPlan::for_another_pass(options));
                 }
             }
+            // If the choice is still open, or the headings are equally clear, offer all candidates.
             for part in [OF_PLAYER, OF_SCORE] {
                 if columns.is_open[part] || columns.is_tied[part] {
                     left[part] = columns.candidates(part);
                 }
             }
+
             let line = rows.header().map_or(1, |it| it.line.max(1));
+            // The columns that were not taken for the player are offered in a notice, or in a
+            // question if the one that was taken is evidently wrong.
             let passed_over = PassedOver::find(columns, &self.census, &left, &options);
             let mut is_player_settled = left[OF_PLAYER].len() == 1;
             if is_player_settled && let Some(why) = passed_over.question() {
@@ -188,11 +221,14 @@ impl Findings {
             } else {
                 notices.extend(passed_over.notice());
             }
+
             let needs_rounding = |at| self.rivals.needs_rounding(at, &options);
             let choice = self.census.question(columns, left.clone(), needs_rounding);
             if !choice.is_empty() {
                 questions.push(RowError::Stop { line, why: choice });
             }
+
+            // Questions about names need the player's column, and those about scores need theirs.
             if is_player_settled {
                 questions.extend(self.unclear_name.take());
                 let is_sorted = rows.may_have_totals() && self.totals.is_sorted();
@@ -202,9 +238,11 @@ impl Findings {
                 return Err(with_notices(join_questions(questions), &notices));
             }
         }
+
         let plan = self.settle_scores(rows, options, &mut questions);
         match plan {
-            // The next pass comes to the same questions, and perhaps to more.
+            // A plan for another pass may drop the questions. That pass raises them again, and
+            // perhaps more.
             Some(plan) if questions.is_empty() || plan.notation.is_none() => {
                 notices.extend(plan.notices);
                 Ok(ReadingPlan { notices, ..plan })
@@ -213,7 +251,8 @@ impl Findings {
         }
     }
 
-    /// `None` if it has added to the questions.
+    /// Settles the decimal mark, the notation, the scale and the totals. If the file leaves one of
+    /// them undecided, this adds to `questions` and returns `None`.
     fn settle_scores<R>(
         self,
         rows: &Rows<R>,
@@ -223,14 +262,18 @@ impl Findings {
         let expects_fractions = options.round
             || options.expects_times
             || options.scale.or(options.board_scale).is_some_and(|it| it.0 > 0);
+        // Whether `"12,500"` may be taken for 12500 without a question.
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
         let inferred_mark = answer_or_ask(questions, self.scores.missing_mark(expects_thousands))?;
         if inferred_mark.is_some() {
             options.decimal_mark = inferred_mark;
             return Some(ReadingPlan::for_another_pass(options));
         }
+
         let columns = rows.columns();
         let is_export = columns.is_some_and(Columns::are_of_export);
+        // If this program may have written the file, a row that merely looks like a total raises no
+        // question.
         let may_have_written = is_export && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
         let notation = answer_or_ask(questions, self.scores.notation(&options));
@@ -238,7 +281,9 @@ impl Findings {
         let totals = answer_or_ask(questions, self.totals.lines(options.totals, may_have_written));
         options.scale = scale?;
         options.finest_scale = self.scores.finest_scale();
-        // Alone, this question is the reader's, at the first row that raises it.
+
+        // The score with the most decimals may need a scale or rounding. If the user is asked
+        // anyway, ask that too. Otherwise the reader asks it, at the first row that raises it.
         if !questions.is_empty()
             && let Some((row, mark)) = self.scores.finest()
             && let Err(question @ RowError::Stop { .. }) = read_score(row, *mark, &options)
@@ -254,7 +299,8 @@ impl Findings {
     }
 }
 
-/// `ann: 1200, 3` is also a row of CSV, with the player `ann: 1200`.
+/// Asks if a name in a table without headings may include a score. For example, `ann: 1200, 3` is
+/// also a row of CSV, with the player `ann: 1200`.
 fn question_about_name(cells: &Cells, columns: &Columns, separator: Separator) -> Option<RowError> {
     let mut parts = columns.player_parts().map(|at| cells.record.text(at));
     let name = parts.find(|part| may_include_score(part))?;
@@ -269,7 +315,8 @@ fn question_about_name(cells: &Cells, columns: &Columns, separator: Separator) -
     Some(RowError::Stop { line: cells.row.line, why })
 }
 
-/// Notes the guessed columns that are not `left`. Returns whether there are any, and so another pass.
+/// Where the choice of a column is open, adds the candidates that are not `left` to
+/// `options.ruled_out`.
 fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) {
     for part in [OF_PLAYER, OF_SCORE].into_iter().filter(|part| columns.is_open[*part]) {
         let gone =

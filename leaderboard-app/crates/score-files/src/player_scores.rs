@@ -6,13 +6,16 @@ use leaderboard_app_state::rules::{Operator, Order};
 
 use super::{BadRow, Row};
 
-/// The rows of a player combine by the board's operator, as in an import into an empty board.
+/// Combines the rows of each player into one score by the board's operator, such as best or sum.
+/// The result is what an import into an empty board would leave.
 #[derive(Debug)]
 pub struct PlayerScores {
     operator: Operator,
     order: Order,
-    /// Each row with its place in the file: a line of JSON can have many.
+    /// For each player, the row that has reached the score, and its position among all rows. The
+    /// line would not do as a position, because one line of JSON can have many rows.
     rows: BTreeMap<String, (u64, Row)>,
+    /// The number of rows so far.
     added: u64,
 }
 
@@ -21,7 +24,8 @@ impl PlayerScores {
         Self { operator, order, rows: BTreeMap::new(), added: 0 }
     }
 
-    /// Takes the next row of the file, unless the player's sum would be no score.
+    /// Takes the next row of the file. Refuses it if the player's sum would leave the range of
+    /// scores.
     pub fn add(&mut self, row: Row) -> Result<(), BadRow> {
         self.added += 1;
         let Some((place, earlier)) = self.rows.get_mut(&row.player) else {
@@ -43,7 +47,7 @@ impl PlayerScores {
     }
 
     /// A row for each player, with the line and the metadata of the row that has reached the score.
-    /// They are in the order of those rows, which is that of equal scores.
+    /// They are in the order of those rows in the file, since that order ranks equal scores.
     pub fn into_rows(self) -> Vec<Row> {
         let mut rows = Vec::from_iter(self.rows.into_values());
         rows.sort_unstable_by_key(|(place, _)| *place);

@@ -1,4 +1,7 @@
-//! The rows of a file, one after another, as its plan says.
+//! The rows of a file, one after another, with their names, scores and metadata checked.
+//!
+//! An earlier pass over the file has made a `ReadingPlan`. It says what no row shows alone: the
+//! *notation* in which the scores are written, and which rows are *totals* that sum up others.
 
 mod legacy;
 
@@ -26,13 +29,14 @@ pub struct Reader<R> {
     plan: ReadingPlan,
     is_over: bool,
     skipped_totals: u64,
-    /// The first of their names, so that a person sees a player among them.
+    /// The names of the first skipped totals, so that a person notices if one of them is a player.
     skipped_names: Vec<String>,
 }
 
 impl<R: Read + Seek> Reader<R> {
     pub(crate) fn with_plan(input: Input<R>, plan: ReadingPlan) -> Result<Self, RowError> {
         let mut rows = Rows::open(input, &plan.options)?;
+        // Several columns could still have the player or the score, so the user must choose.
         if let Some(header) = rows.header()
             && header.has_open_choice()
         {
@@ -54,7 +58,9 @@ impl<R: Read> Iterator for Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// The next row. If it names a player, the census gets its cells, and the tally that name.
+    /// The next row. `counts` gathers the evidence for a report on *namesakes*, different people
+    /// with one name. The tally counts the names that repeat. The census keeps the cells of all
+    /// columns, to find a column that tells those people apart.
     pub(crate) fn next_with(
         &mut self,
         counts: Option<(&mut Census, &mut NameTally)>,
@@ -76,6 +82,7 @@ impl<R: Read> Reader<R> {
                         && self.may_be_namesake(&cells)
                     {
                         let BadRow { line, player, .. } = &cells.row;
+                        // A node takes both Unicode spellings of an accent for one name.
                         names.add(*line, to_nfc(player).as_ref().map_or(player, |it| it.as_str()));
                         census.observe(&cells.record);
                     }
@@ -93,12 +100,13 @@ impl<R: Read> Reader<R> {
 }
 
 impl<R> Reader<R> {
-    /// The scale of the scores, which a list of refused rows brings along.
+    /// The power of ten by which the scores are multiplied. A list of refused rows states its scale
+    /// in its header, so there may be one although no option gave it.
     pub const fn scale(&self) -> Option<Scale> {
         self.plan.options.scale
     }
 
-    /// The format and the columns of the rows so far, for people.
+    /// Describes for people how the rows so far were read: the format, the columns, the scale.
     pub(crate) fn reading(&self) -> String {
         let options = &self.plan.options;
         let has_times = self.plan.notation.as_ref().is_some_and(|it| it.has_times);
@@ -128,13 +136,16 @@ impl<R> Reader<R> {
     }
 
     fn is_total(&self, cells: &Cells) -> bool {
+        // Only the legacy reader has no notation. No earlier pass has found the totals for it, so
+        // it goes by a name such as `Total`.
         let is_skipped_by_name = self.plan.notation.is_none()
             && cells.has_total_label
             && self.plan.options.totals == Some(Inclusion::Skip);
         cells.is_total || self.plan.totals.contains(&cells.row.line) || is_skipped_by_name
     }
 
-    /// Whatever its score is: a refused row counts for the same player once it is corrected.
+    /// Whether a row belongs in the report on namesakes. A bad score does not exclude it: once the
+    /// user has corrected the score, the row counts for the player of that name.
     fn may_be_namesake(&self, Cells { row, no_name, .. }: &Cells) -> bool {
         let repeats_header = self
             .columns()
@@ -149,7 +160,8 @@ impl<R> Reader<R> {
     fn interpret(&mut self, mut cells: Cells) -> Result<Row, RowError> {
         if let Some(notation) = &mut self.plan.notation {
             if let Err(why) = notation.respell(&mut cells) {
-                // No number, so that it does not count unless it is corrected.
+                // The list of refused rows can be imported again. The question mark makes the score
+                // no number, so that the row does not count then unless it was corrected.
                 return BadRow { score: format!("{} ?", cells.row.score), ..cells.row }.reject(why);
             }
             if let Some(value) = cells.no_name {
@@ -157,13 +169,15 @@ impl<R> Reader<R> {
                 return BadRow { player: String::new(), ..cells.row }.reject(&why);
             }
         }
+
         let Cells { row, mark, .. } = cells;
         let score = read_score(&row, mark, &self.plan.options)?;
         if let Err(error) = types::checked(&row.player) {
             return row.reject(&format!("the name {error}"));
         }
-        // The node checks the rest. The text stays as it is if it fits into a request, because
-        // `leaderboard import` derives its idempotency keys from it.
+
+        // Metadata that is JSON and fits into a request keeps its exact text, because `leaderboard
+        // import` derives its idempotency keys from that text. The node checks its other limits.
         let metadata = match row.metadata.as_deref().filter(|it| it.trim() != "null") {
             None => None,
             Some(json)
@@ -177,6 +191,7 @@ impl<R> Reader<R> {
                 Err(error) => return row.reject(&format!("the metadata {error}")),
             },
         };
+
         let unscaled = if self.scale().is_some() { Some(row.score.into()) } else { None };
         let BadRow { line, player, display_name, .. } = row;
         Ok(Row { line, player, score, unscaled, metadata, display_name })

@@ -10,7 +10,7 @@ pub(crate) struct Record {
     pub line: u64,
     pub cells: Vec<Cell>,
     pub is_hidden: bool,
-    /// It stands for a header of several rows.
+    /// The record was made by joining the rows of a header that has several.
     pub is_joined: bool,
 }
 
@@ -28,7 +28,8 @@ pub(crate) enum CellKind {
     #[default]
     Text,
     Quoted,
-    /// The text has a decimal point, if any. As a name it may differ: `0007`.
+    /// The cell's text has a point as its decimal mark. `as_name` is the number as the sheet shows
+    /// it, if that differs: the id 7 may be shown as `0007`.
     Number {
         as_name: Option<Box<str>>,
     },
@@ -44,15 +45,20 @@ pub(crate) enum CellKind {
     Merged(Box<Cell>),
 }
 
-/// The first records of a table that are not blank. If `header_lines` include earlier tables, their
-/// records are left out, so that their headings are not taken for this table's.
+/// The first records of the table that is to be read, without the blank ones.
+///
+/// `header_lines` is the user's number of lines above the first row. Those lines may hold whole
+/// earlier tables, whose records are left out, so that their headings are not taken for this
+/// table's. Without `header_lines`, the result is simply the beginning of the file.
 pub(crate) fn first_of_table(
     records: impl Iterator<Item = Record>,
     header_lines: Option<u64>,
 ) -> Vec<Record> {
     let mut first: Vec<Record> = Vec::new();
-    // What has come since the table in `first` began.
+    // Whether a blank line has come since the table in `first` began.
     let mut has_gap = false;
+    // Whether that table has rows with numbers within the header lines, and so may be an earlier
+    // one.
     let mut has_rows = false;
 
     for record in records {
@@ -62,10 +68,12 @@ pub(crate) fn first_of_table(
             continue;
         }
 
-        // A table begins with several cells: after a blank line, or with words below rows of numbers.
+        // A new table begins with a record of several cells. It follows a blank line, or it has
+        // only words and follows rows with numbers.
         let begins_table = record.filled() > 1 && (has_gap || has_rows && !record.has_numbers());
-        // A table without headings begins below the header. Only rows show that the lines above the
-        // gap were another table, because headings too may have a blank line below them.
+        // If the wanted table has no headings, it begins only below the header lines. A blank line
+        // alone does not show that another table is above, since headings may be followed by one
+        // too. So there must have been rows as well.
         let follows_table = !is_in_header && has_rows && has_gap;
         if is_in_header && begins_table || follows_table {
             first.clear();
@@ -94,7 +102,8 @@ pub(crate) fn is_rounded_id(name: &str) -> bool {
     name.contains('+') && name.contains("E+") && is_number(name)
 }
 
-/// Whether a text is what CSV keeps of an error, such as `#N/A`, `#REF!` or `#BEZUG!`.
+/// Whether a text is a spreadsheet's error as it is saved in CSV, in any language: `#N/A`, `#REF!`,
+/// or the German `#BEZUG!` and `#NV`.
 pub(crate) fn is_error_text(text: &str) -> bool {
     text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
         && !text.contains(char::is_lowercase)
@@ -102,6 +111,7 @@ pub(crate) fn is_error_text(text: &str) -> bool {
 }
 
 impl Cell {
+    /// The text of the cell when it is read as a player's name.
     pub(crate) fn as_name(&self) -> &str {
         match &self.kind {
             CellKind::Number { as_name: Some(name) } => name,
@@ -120,11 +130,12 @@ impl Record {
         self.cells.iter().map(|cell| cell.text.clone()).collect()
     }
 
+    /// The number of cells that are not empty.
     pub(crate) fn filled(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.text.is_empty()).count()
     }
 
-    /// Whether there is nothing in it but lines, as of a Markdown table.
+    /// Whether the record is empty or only draws a line, as `---|:--` does in a Markdown table.
     pub(crate) fn is_blank(&self) -> bool {
         self.cells.iter().all(|cell| cell.text.chars().all(|c| "-:=`".contains(c)))
     }

@@ -1,5 +1,9 @@
-//! Columns that could have the player or the score instead of the chosen ones. Each is judged as a whole,
-//! and by the board's format. A column with a known name is never ruled out: its rivals are a question.
+//! Judges the *rivals*: columns that could have the player or the score instead of the ones taken.
+//!
+//! Each column is judged by all its cells, by its heading, and by whether the board expects times.
+//! If more than one column is left, the user is asked. A column that was taken for its known
+//! heading is never ruled out. Without such a heading the choice is *open*, and the column that was
+//! taken is judged like its rivals.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +23,25 @@ struct Profile {
     numbers: u64,
     /// Those of the numbers that have a colon.
     times: u64,
-    /// Whether the first row has no time above zero, as a gap to the winner has not.
+    /// Whether the first row is empty or zero here, as in a column of gaps to the winner.
     begins_at_zero: bool,
     /// Cells that may be scores in an unknown notation.
     odd_numbers: u64,
     words: u64,
-    /// Dates and addresses.
+    /// Dates, paths and URLs.
     references: u64,
     /// The most decimals of a number.
     decimals: usize,
+    /// The first filled cell.
     first: String,
+    /// Whether some filled cell differs from the first.
     varies: bool,
     /// How many cells have the number of their row.
     ordinals: u64,
 }
 
 impl Profile {
+    /// Counts a filled cell. `row` is the number of its row, from 1.
     fn observe(&mut self, text: &str, row: u64) {
         if self.filled == 0 {
             text.clone_into(&mut self.first);
@@ -46,12 +53,14 @@ impl Profile {
             self.numbers += 1;
             self.ordinals += u64::from(text.parse() == Ok(row));
             let fraction = text.rsplit_once(['.', ',']).map_or("", |it| it.1.trim_end_matches('0'));
-            // Three digits may be thousands.
+            // Three digits may be a group of thousands, as in `1,234`, so they count as no
+            // decimals.
             self.decimals = self.decimals.max(if fraction.len() == 3 { 0 } else { fraction.len() });
             self.times += u64::from(text.contains(':'));
         } else if is_date(text) || text.starts_with('/') || text.contains("://") {
             self.references += 1;
         } else {
+            // A JSON list, object or truth value is neither a word nor a score.
             let is_value = text.starts_with(['[', '{']) || ["true", "false"].contains(&text);
             self.words += u64::from(text.contains(char::is_alphabetic) && !is_value);
             let has_digits =
@@ -75,13 +84,16 @@ fn is_date(text: &str) -> bool {
 #[derive(Default)]
 pub(crate) struct Rivals {
     rows: u64,
+    /// How many rivals there were at the last row.
     rival_count: usize,
+    /// The profile of each contested column, by its index.
     profiles: BTreeMap<usize, Profile>,
 }
 
 impl Rivals {
     pub(crate) fn observe(&mut self, record: &Record, columns: &Columns) {
-        // A later row of JSON may bring more.
+        // The first row starts the profiles. A later row of JSON may have new keys, and so new
+        // rivals.
         let rival_count = columns.rivals.iter().map(Vec::len).sum();
         let has_new_rivals = rival_count > self.rival_count;
         self.rival_count = rival_count;
@@ -92,6 +104,7 @@ impl Rivals {
                 self.profiles.entry(at).or_default();
             }
         }
+
         self.rows += 1;
         for (at, profile) in self.profiles.range_mut(..record.cells.len()) {
             if !record.text(*at).is_empty() {
@@ -100,7 +113,8 @@ impl Rivals {
         }
     }
 
-    /// The columns that can still have the player, and the score. `has_repeats` is about the chosen players.
+    /// The columns that can still have the player, and those that can still have the score.
+    /// `has_repeats` says whether a name occurs twice in the column that was taken for the player.
     pub(crate) fn judge(
         &self,
         columns: &Columns,
@@ -113,12 +127,14 @@ impl Rivals {
         let has_pattern = self.rows >= ROWS_MIN;
         let [is_player_open, is_score_open] = columns.is_open;
 
-        // In a league's table each team has one row, and the columns after it describe the team.
+        // A table is a league's if its players are headed `Team`, and each team has one row. The
+        // columns after that one then describe the team.
         let own = normalize_name(heading(columns.player));
         let is_league =
             has_pattern && !has_repeats && PLAYER[WEAK..IDS].iter().any(|it| it.contains(&&*own));
         let may_be_player = |at| {
             let Profile { filled, words, references, varies, .. } = *profile(at);
+            // A text that never changes is no player, except in the log of a single player.
             let may_be_one_players_log = is_player_open && at == columns.player;
             let describes_team = is_league && at > columns.player && !is_player_open;
             (words > 0 || is_player_open)
@@ -129,16 +145,19 @@ impl Rivals {
         };
 
         let has_times = |at| options.expects_times && profile(at).times > 0;
+        // A gap to the winner, or the time for a part of the race, such as `10K`.
         let is_part_of_time = |at| profile(at).begins_at_zero || is_split(heading(at));
         let follows_date = |at: usize| is_score_open && profile(at.wrapping_sub(1)).references > 0;
-        // After a date, it may be the time of day.
+        // A time in the column after a date may be the time of day.
         let has_whole_times = |at| has_times(at) && !is_part_of_time(at) && !follows_date(at);
         let prefers_times = columns.candidates(1).into_iter().any(has_whole_times);
-        // Only a heading shows which of several columns of times is the whole.
+        // Only a heading can show which of several columns has the time for the whole race. If one
+        // does, the columns with parts of that time are ruled out.
         let is_named_time = !is_score_open && has_whole_times(columns.score);
         let fits_format = |at| match has_times(at) {
             true => !(is_named_time && is_part_of_time(at)),
-            // Fractions may be seconds.
+            // Beside a column of whole times, other numbers stay only if their heading names
+            // scores, or if the choice is open and they have decimals, which may be seconds.
             false => {
                 !prefers_times
                     || may_name_scores(heading(at))
@@ -163,11 +182,13 @@ impl Rivals {
             let is_named = |at| at == own && !columns.is_open[part];
             let left: Vec<_> =
                 all.iter().copied().filter(|at| is_named(*at) || fits[part](*at)).collect();
+            // If no column fits, the cells have decided nothing.
             if left.is_empty() { all } else { left }
         })
     }
 
-    /// Whether the column has more decimals than a known scale keeps.
+    /// Whether the column has more decimals than the scale keeps, so that choosing it needs
+    /// `--round`.
     pub(crate) fn needs_rounding(&self, at: usize, options: &Options) -> bool {
         let Some(scale) = options.scale.or(options.board_scale) else { return false };
         let Some(profile) = self.profiles.get(&at) else { return false };

@@ -1,4 +1,8 @@
 //! Which format a file has, and the cells of its rows, before they are interpreted.
+//!
+//! The format of a text is detected from its *head*, the first `ITEM_BYTES_MAX` bytes or so. If the
+//! head can be read in several ways, the result is a *question*: an error whose message names the
+//! options that would decide. A *notice* tells the user something without stopping the import.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
@@ -31,12 +35,14 @@ pub(crate) enum Rows<R> {
     Sheet { sheet: Arc<Sheet>, next_cell: usize, table: Table },
 }
 
+/// The format of a text, with the state of its reader.
 #[allow(clippy::large_enum_variant, reason = "there is one for each file")]
 pub(crate) enum Layout {
-    /// With its separator.
+    /// CSV or the like, with the byte that separates its cells.
     Table(u8, Table),
     Json(Json),
     Redis(RedisLayout),
+    /// Plain lines such as `ada: 41`.
     Lines(Lines),
 }
 
@@ -49,6 +55,7 @@ impl<R: Read + Seek> Rows<R> {
                 return Ok(Self::Sheet { sheet, next_cell: 0, table });
             }
         };
+
         let (start, encoding) = (from.stream_position()?, options.encoding.as_deref());
         let mut text = TextReader::open(&mut from, encoding)?;
         let first_line = first_line(text.buffered());
@@ -57,6 +64,8 @@ impl<R: Read + Seek> Rows<R> {
             false => detect_in_text(text.buffered(), options),
         };
         let layout = layout.map_err(|question| with_notices(question, first_line.as_slice()))?;
+
+        // Detection may have consumed some of the text, so the rows are read from the start again.
         from.seek(SeekFrom::Start(start))?;
         Ok(Self::Text(TextReader::open(from, encoding)?, layout))
     }
@@ -118,15 +127,17 @@ impl<R> Rows<R> {
         }
     }
 
-    /// Whether `--player-column` may have anything to choose from.
+    /// Whether `--player-column` may have anything to choose from. A list of refused rows has fixed
+    /// columns. In a table of two columns, the only choice is which of them is which.
     pub(crate) fn has_choice_of_columns(&self) -> bool {
         let Some(header) = self.header() else { return true };
         let has_further_columns = header.width > 2;
         header.refused_list.is_none() && (has_further_columns || header.has_open_choice())
     }
 
-    /// The notice about the first row, unless the file or an option shows that it is no heading.
-    /// No cell can tell a heading such as `Drivers,2024` from a player.
+    /// A notice that the first row counts as a player, since no cell can tell a heading such as
+    /// `Drivers,2024` from a player and a score. `None` if the format, the headings or an option
+    /// show that the row is no heading.
     pub(crate) fn first_row_notice(
         &self,
         line: u64,
@@ -147,7 +158,8 @@ impl<R> Rows<R> {
         Some(format!("In line {line}, {} counts as a player; {remedy}", quoted(player)))
     }
 
-    /// The separator of a table of which neither headings nor an option say where a name ends.
+    /// The separator of a table, if it is only a guess: no option has given it, and the table has
+    /// no headings that would confirm it.
     pub(crate) fn unconfirmed_separator(&self, options: &Options) -> Option<Separator> {
         let Self::Text(_, Layout::Table(byte, table)) = self else { return None };
         let is_given = options.separator.is_some() || options.format == Some(Format::Tsv);
@@ -166,11 +178,12 @@ impl<R> Rows<R> {
         matches!(self, Self::Text(_, Layout::Table(b',', _)))
     }
 
-    /// Formats for programs have no totals among their rows.
+    /// Whether some rows may sum up others. Formats that are meant for programs have no such rows.
     pub(crate) const fn may_have_totals(&self) -> bool {
         !matches!(self, Self::Text(_, Layout::Json(_) | Layout::Redis(_)))
     }
 
+    /// Describes the format and the columns for people.
     pub(crate) fn reading(&self) -> String {
         match self {
             Self::Sheet { sheet, table, .. } => {
@@ -186,6 +199,8 @@ impl<R> Rows<R> {
     }
 }
 
+/// Finds the table in a sheet. The first attempt includes the hidden rows and columns. If it picks
+/// a hidden column that the user has not chosen, `--hidden` decides what happens.
 fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> {
     let detect = |hidden| {
         let records = join_header_rows(sheet.first_records(hidden, options), options);
@@ -196,6 +211,7 @@ fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> 
         let Some(header) = header else { return fatal_error(1, no_columns(&records, options)) };
         Table::new(header, &records, options)
     };
+
     let table = match detect(Inclusion::Keep) {
         Ok(table) => table,
         Err(_) if options.hidden == Some(Inclusion::Skip) => return detect(Inclusion::Skip),
@@ -223,11 +239,14 @@ fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> 
     }
 }
 
+/// Finds the format of a text that is not JSON. It tries, in this order: a table with known or
+/// chosen headings, the output of Redis, and then a table without such headings or plain lines.
 fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     if head.trim_ascii().is_empty() {
         return fatal_error(1, "the file is empty");
     }
     check_header_is_in_head(head, options)?;
+
     let allows = |formats: &[Format]| options.format.is_none_or(|it| formats.contains(&it));
     let redis = if allows(&[Format::Redis]) && options.separator.is_none() {
         let is_given = options.format == Some(Format::Redis);
@@ -241,6 +260,7 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     for split in &mut splits {
         split.records = join_header_rows(std::mem::take(&mut split.records), options);
     }
+
     if let Some((split, header)) = header_by_names(&splits, options) {
         return table_layout(split, header?, options);
     }
@@ -252,13 +272,15 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
         }
         return Ok(Layout::Redis(redis));
     }
+
     let table = splits.iter().find_map(|split| {
         let header = Header::by_content(&split.records, options).transpose()?;
         Some((split, header))
     });
     let has_header_lines = options.header_lines.is_some_and(|lines| lines > 0);
     match (table, &*Lines::candidates(head, options)) {
-        // Only a comma also occurs within the scores of plain lines.
+        // The text is a table, unless plain lines fit too and its separator is a comma without
+        // headings. That comma may be part of a score, as in `ada: 1,200`.
         (Some((split, header)), lines)
             if lines.is_empty() || split.separator != b',' || heading(&split.records).is_some() =>
         {
@@ -274,6 +296,7 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
             "the file has another format or separator than the given one: omit that option",
         ),
         (None, []) => fatal_error(1, why_no_layout(head, &splits, options)),
+        // Plain lines fit with several separators, or a table with commas fits as well.
         (table, lines) => {
             let mut answers: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
             if table.is_some() {
@@ -289,8 +312,8 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     }
 }
 
-/// The first split whose headings settle both columns, or else the first whose headings raise a
-/// question.
+/// Looks for known or chosen headings with each separator. Prefers the first separator whose
+/// headings settle both columns to the first one whose headings raise a question.
 fn header_by_names<'a>(
     splits: &'a [Split],
     options: &Options,
@@ -312,8 +335,8 @@ fn table_layout(split: &Split, header: Header, options: &Options) -> Result<Layo
     Ok(Layout::Table(split.separator, Table::new(header, &split.records, options)?))
 }
 
-/// Headings are looked for only in the head. If the header ends below it, those of an earlier table
-/// would be found.
+/// Fails if `--header-lines` reaches beyond the head. Headings are looked for only in the head, so
+/// those of an earlier table would be found.
 fn check_header_is_in_head(head: &[u8], options: &Options) -> Result<(), RowError> {
     let Some(header_lines) = options.header_lines else { return Ok(()) };
     let count = |end: u8| head.split(|byte| *byte == end).count() as u64 - 1;
@@ -328,7 +351,7 @@ fn check_header_is_in_head(head: &[u8], options: &Options) -> Result<(), RowErro
     fatal_error(header_lines, why)
 }
 
-/// Whether only the given format or separator is in the way.
+/// Whether the file could be read if the user had given no format and no separator.
 fn is_read_without_format(head: &[u8], options: &Options) -> bool {
     let without = Options { format: None, separator: None, ..options.clone() };
     (options.format.is_some() || options.separator.is_some())

@@ -1,4 +1,5 @@
-//! The pass over a whole file that comes before anything counts.
+//! The pass over a whole file that comes before an import submits any score. It sums up the file,
+//! or ends in a *question*: an error that names the options by which the user says how to read it.
 
 use std::io::{Read, Seek};
 
@@ -25,13 +26,15 @@ pub struct Survey {
     pub is_json: bool,
     pub first_rows: Vec<Row>,
     pub first_refused: Option<BadRow>,
+    /// The number of rows that can count.
     pub rows: u64,
     pub refused: u64,
     /// The number of different names among `rows`.
     pub players: u64,
-    /// The line and the quoted name of the first row that repeats one, if nearly all occur once.
+    /// The line and the quoted name of the first row that repeats a name, if repeats are rare.
     pub rare_repeat: Option<(u64, String)>,
-    /// For people, if rows with further columns share a name: how many, and what tells them apart.
+    /// A report for people, if rows share a name and may be different people: how many such rows
+    /// there are, and which further columns would tell them apart.
     pub namesakes: Option<String>,
     plan: ReadingPlan,
 }
@@ -42,8 +45,8 @@ impl Survey {
         Reader::with_plan(input, self.plan.clone())
     }
 
-    /// Reads a file to its end, and shows `each` row. A question can come up in the last line, so
-    /// every import calls this first, and lets nothing count unless it succeeds.
+    /// Reads a file to its end, and calls `each` with every row. A question can come up in the last
+    /// line, so every import calls this first, and submits nothing unless it succeeds.
     pub fn read(
         mut input: Input<impl Read + Seek>,
         options: Options,
@@ -51,9 +54,13 @@ impl Survey {
     ) -> Result<Self, RowError> {
         let mut survey = Self { plan: ReadingPlan::of(&mut input, options)?, ..Self::default() };
         let mut reader = survey.reread(input)?;
+        // The names of the rows that can count.
         let mut names = NameTally::default();
+        // For the report on namesakes, which includes rows with a bad score: the names, and the
+        // cells of all columns. The reader fills both.
         let mut with_refused = NameTally::default();
         let mut census = Census::default();
+
         while let Some(row) = reader.next_with(Some((&mut census, &mut with_refused))) {
             match row {
                 Ok(row) => {
@@ -74,6 +81,7 @@ impl Survey {
                 Err(stop) => return Err(with_notices(stop, &survey.plan.notices)),
             }
         }
+
         survey.players = names.players();
         survey.rare_repeat = names.rare_repeat().cloned();
         survey.namesakes =

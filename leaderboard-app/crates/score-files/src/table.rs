@@ -1,4 +1,7 @@
 //! The rows of a table whose header is known, from CSV or from a sheet.
+//!
+//! A bad row is *refused*: the import goes on, and writes the row to a list of refused rows that
+//! the user can correct and import again. `fatal_error` stops the whole import instead.
 
 use std::collections::BTreeSet;
 
@@ -20,15 +23,19 @@ pub(crate) struct Table {
     pub header: Header,
     /// The column with display names.
     pub name_column: Option<usize>,
-    /// The number of cells of a row, with the empty ones that follow the columns in all rows.
+    /// How many cells a row may have. It exceeds the header's width if all of the first rows do, as
+    /// when each ends in a separator.
     padded_width: usize,
-    /// In our own files, a space at the end belongs to a name from before it was refused.
+    /// Whether spaces around names are dropped. They stay in the files that we write, because a
+    /// board may still hold such a name, although nodes refuse it for a new player.
     trims_names: bool,
-    /// The cells of the header's last line, if they would pass for a row where a long list repeats them.
+    /// The header's last line, if it has a number above the scores, as `Drivers,2024` has. A long
+    /// list may repeat its header, and that line would pass for a row.
     numbered_header: Option<Vec<String>>,
 }
 
 impl Table {
+    /// `records` are the first records of the table, in which `header` was found.
     pub(crate) fn new(
         mut header: Header,
         records: &[Record],
@@ -47,6 +54,7 @@ impl Table {
         if options.score_column.is_none() && !options.is_legacy {
             header.find_rival_scores(records, options.expects_times);
         }
+
         let widths = records.iter().filter(|it| it.line > header.line).map(|it| it.cells.len());
         let narrowest_row = widths.filter(|width| *width > 1).min().unwrap_or_default();
         let padded_width = narrowest_row.max(header.width);
@@ -61,8 +69,8 @@ impl Table {
         Ok(Self { header, name_column: None, padded_width, trims_names, numbered_header })
     }
 
-    /// Whether the heading of the players may be among the rows: what is above them could be a title.
-    /// A known or chosen heading of the players rules that out, and so do two other known headings.
+    /// Whether the first row may really be the headings, and what was taken for them only a title.
+    /// A known or chosen heading above the players rules that out, and so do two other known ones.
     pub(crate) fn may_have_more_header(&self, options: &Options) -> bool {
         let Header { columns, .. } = &self.header;
         let chosen = options.player_column.iter().flat_map(|it| split_joined(it));
@@ -70,7 +78,8 @@ impl Table {
         let is_heading = |it: &String| {
             may_name_players(it) || is_part_of_name(it) || chosen.contains(&normalize_name(it))
         };
-        // Too few lines may have been given, such as those of a title.
+        // `--header-lines` alone is no proof, because the user may have counted only a title. It
+        // settles the matter if it says that there is no header, or includes a line with numbers.
         let is_answered =
             options.header_lines.is_some_and(|it| it == 0 || self.numbered_header.is_some());
         let known = columns.names.iter().filter(|it| is_known_column(it) || is_attribute(it));
@@ -79,6 +88,7 @@ impl Table {
             && !columns.names.get(columns.player).is_some_and(is_heading)
     }
 
+    /// The end of the sentence that tells people how the file is read.
     pub(crate) fn reading(&self) -> String {
         let Header { is_guess, line, columns, .. } = &self.header;
         let skipped = is_guess.then(|| format!(", the rows after line {line}"));
@@ -97,6 +107,8 @@ impl Table {
                 is_after_gap = record.line > *header_end;
                 continue;
             }
+
+            // A name may be merged over several rows, of which only some have a score.
             let name = record.cells.get(columns.player).map(|cell| &cell.kind);
             let is_second_line =
                 matches!(name, Some(CellKind::Merged(_))) && record.text(columns.score).is_empty();
@@ -118,6 +130,8 @@ impl Table {
         record.cells.iter().map(|cell| &cell.text).eq(headings)
     }
 
+    /// Takes the player, the score and the metadata from a record. `is_after_gap` says that a blank
+    /// line is above it.
     fn choose_cells(
         &self,
         record: Record,
@@ -129,11 +143,13 @@ impl Table {
         if columns.is_other_header(&record, is_after_gap) {
             return fatal_error(line, "another table begins here: give each a file of its own");
         }
+
         let score = record.cells.get(columns.score).unwrap_or(&empty);
         let name_cell = |at: usize| match record.cells.get(at) {
             Some(Cell { kind: CellKind::Merged(above), .. }) => &**above,
             cell => cell.unwrap_or(&empty),
         };
+        // `unescape` undoes what protects a text from a spreadsheet, such as a leading apostrophe.
         let row = BadRow {
             line,
             player: columns.join_player(self.trims_names, |at| unescape(name_cell(at).as_name())),
@@ -145,22 +161,28 @@ impl Table {
             display_name: self.name_column.and_then(|at| DisplayName::from_cell(name_cell(at))),
             why: String::new(),
         };
+
         if self.repeats_numbered_header(&record) {
-            // No number, so that it does not count unless it is corrected.
+            // The question mark makes the score no number, so that the row does not count when the
+            // list of refused rows is imported, unless it was corrected.
             let score = format!("{} ?", row.score);
             return BadRow { score, ..row }.reject("it repeats the header");
         }
-        // With more than two columns, an empty last cell may have been pushed out.
+        // A separator within a name shifts the cells to the right. With more than two columns, even
+        // an empty surplus cell shows that, since the row's last column may have been empty.
         let is_shifted = *width > 2 && cells.len() > self.padded_width;
         if is_shifted || cells.iter().skip(*width).any(|cell| !cell.text.is_empty()) {
-            // No number, so that it does not count unless it is corrected.
+            // Any of these cells may be the score. Joined, they are again no number.
             let score = record.texts().get(columns.score..).unwrap_or_default().join(" / ");
             let why = "it has more cells than the table has columns: put quotes around a name or \
                        a number that contains the separator, or correct the header";
             return BadRow { score, metadata: None, display_name: None, ..row }.reject(why);
         }
+
+        // A total sums up other rows. In a list of refused rows, the reason in column 1 says so.
         let is_total = options.totals != Some(Inclusion::Keep)
             && (score.is_aggregate || refused_list.is_some() && record.text(1) == TOTAL);
+        // The cells of the name, without those in quotes: `"#N/A"` is taken literally.
         let names =
             || columns.player_parts().map(name_cell).filter(|it| it.kind != CellKind::Quoted);
         if !is_total && score.kind == CellKind::Uncalculated {
@@ -173,11 +195,13 @@ impl Table {
             let why = format!("{id} is a long id that a spreadsheet has rounded");
             return BadRow { player: String::new(), ..row }.reject(&why);
         }
+        // A cell of the name in which a spreadsheet has put an error, a date or the like.
         let no_name = names().find(|cell| match cell.kind {
             CellKind::Text => is_error_text(&cell.text) && !columns.are_of_export(),
             CellKind::Number { .. } => false,
             _ => true,
         });
+
         let is_text = matches!(score.kind, CellKind::Text | CellKind::Quoted);
         Ok(Cells {
             mark: if is_text { options.decimal_mark } else { Some(DecimalMark::Point) },

@@ -1,4 +1,4 @@
-//! The text of a file: UTF-8, whatever its encoding was, in lines.
+//! Decodes a file to UTF-8, and hands it out by bytes or by lines, counting the lines.
 
 use std::io::{self, Chain, Cursor, Read};
 
@@ -16,17 +16,21 @@ const UNMARKED_UTF_16: &str = "it has zero bytes, as UTF-16 without a byte order
 
 /// A text that is read piece by piece.
 pub(crate) struct TextReader<R> {
+    /// The decoder. Its input is the first bytes, which `open` has inspected, and then the rest.
     from: DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>,
+    /// Decoded bytes.
     ready: Vec<u8>,
-    /// The begin of what has not been taken.
+    /// The index in `ready` of the first byte that has not been taken.
     at: usize,
+    /// The decoder has reached the end of the file.
     is_over: bool,
     /// The number of the next line, from 1.
     line: u64,
 }
 
 impl<R: Read> TextReader<R> {
-    /// Opens a file. A byte order mark decides its encoding; without one it is `encoding`, or UTF-8.
+    /// Opens a file. A byte order mark decides its encoding; without one it is `encoding`, or
+    /// UTF-8.
     pub(crate) fn open(mut from: R, encoding: Option<&str>) -> Result<Self, RowError> {
         let mut first = Vec::new();
         from.by_ref().take(4).read_to_end(&mut first)?;
@@ -37,7 +41,8 @@ impl<R: Read> TextReader<R> {
             (None, None) if first.contains(&0) => return fatal_error(1, UNMARKED_UTF_16),
             (None, None) => UTF_8,
         };
-        // UTF-8 passes as it is: its errors belong to a line, and are found there.
+        // UTF-8 bypasses the decoder, which would replace invalid bytes. They are found when their
+        // line is read, so that the error can name that line.
         let from = DecodeReaderBytesBuilder::new()
             .encoding(Some(encoding).filter(|it| *it != UTF_8))
             .utf8_passthru(true)
@@ -54,7 +59,7 @@ impl<R: Read> TextReader<R> {
         Ok(self.buffered())
     }
 
-    /// The beginning of what has not been taken.
+    /// The bytes that have been decoded and not yet taken.
     pub(crate) fn buffered(&self) -> &[u8] {
         &self.ready[self.at..]
     }
@@ -82,7 +87,7 @@ impl<R: Read> TextReader<R> {
         Ok(!self.is_over)
     }
 
-    /// The next byte, which stays.
+    /// The next byte, without taking it.
     pub(crate) fn peek(&mut self) -> io::Result<Option<u8>> {
         while self.at == self.ready.len() {
             if !self.read_more()? && self.at == self.ready.len() {
@@ -104,7 +109,8 @@ impl<R: Read> TextReader<R> {
         Ok(next)
     }
 
-    /// Takes the next line at once, if all of it is buffered, and it is text without this byte.
+    /// A fast path that takes the next line at once. It takes nothing and returns `None` unless the
+    /// line is wholly buffered, is valid UTF-8, ends in LF or CR LF, and lacks the byte `special`.
     pub(crate) fn take_line_without(&mut self, special: u8) -> Option<&str> {
         let rest = &self.ready[self.at..];
         let ends = |byte: &u8| [b'\n', b'\r', special].contains(byte);
@@ -120,7 +126,7 @@ impl<R: Read> TextReader<R> {
         Some(line)
     }
 
-    /// Takes the next line, without its end, and its number.
+    /// Takes the next line. Returns its number, and its text without the line break.
     pub(crate) fn next_line(&mut self) -> Result<Option<(u64, String)>, RowError> {
         let line = self.line;
         let mut bytes = Vec::new();
@@ -129,6 +135,7 @@ impl<R: Read> TextReader<R> {
         }
         while let Some(byte) = self.next_byte()? {
             match byte {
+                // `next_byte` has counted a line, so this byte has ended it.
                 _ if self.line > line => break,
                 b'\r' if self.peek()? == Some(b'\n') => {}
                 _ if bytes.len() < ITEM_BYTES_MAX => bytes.push(byte),

@@ -9,9 +9,11 @@ use crate::plan::ReadingPlan;
 use crate::rows::Input;
 
 impl<R: Read + Seek> Reader<R> {
-    /// Reads each cell alone, without the evidence of its column. Such rows may be wrong: they serve
-    /// to recognise the idempotency keys that release 0.1.1 derives from them. That release knew only
-    /// some of the options. `totals` is for rows with a name such as `Total`.
+    /// Reads each cell alone, as release 0.1.1 did, without the evidence of the rest of its column.
+    ///
+    /// The rows may be wrong, and are not for importing. That release derived its idempotency keys
+    /// from them, so they serve to recognise those keys. The options that it lacked are ignored.
+    /// `totals` says whether rows with a name such as `Total` are skipped.
     pub fn without_inference(
         from: R,
         options: Options,
