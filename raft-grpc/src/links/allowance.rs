@@ -21,8 +21,14 @@ pub(crate) struct Allowance {
     bytes_max: usize,
     is_lifted: AtomicBool,
     open_requests: AtomicUsize,
-    /// The bytes since the last renewal, and its time.
-    spent: Mutex<(usize, Instant)>,
+    spent: Mutex<Spent>,
+}
+
+/// The bytes that have arrived since the last renewal.
+#[derive(Debug)]
+struct Spent {
+    bytes: usize,
+    since: Instant,
 }
 
 /// A request whose body may have unread bytes.
@@ -35,7 +41,7 @@ impl Allowance {
             bytes_max,
             is_lifted: AtomicBool::new(false),
             open_requests: AtomicUsize::new(0),
-            spent: Mutex::new((0, Instant::now())),
+            spent: Mutex::new(Spent { bytes: 0, since: Instant::now() }),
         })
     }
 
@@ -54,12 +60,12 @@ impl Allowance {
         if self.is_lifted.load(Relaxed) {
             return true;
         }
-        let (spent, since) = &mut *lock(&self.spent);
-        if self.open_requests.load(Relaxed) == 0 && since.elapsed() >= RENEWAL_INTERVAL {
-            (*spent, *since) = (0, Instant::now());
+        let mut spent = lock(&self.spent);
+        if self.open_requests.load(Relaxed) == 0 && spent.since.elapsed() >= RENEWAL_INTERVAL {
+            *spent = Spent { bytes: 0, since: Instant::now() };
         }
-        *spent += bytes;
-        *spent <= self.bytes_max
+        spent.bytes += bytes;
+        spent.bytes <= self.bytes_max
     }
 }
 

@@ -73,8 +73,12 @@ pub(crate) struct Connected {
 impl FailureDetector {
     /// Creates a detector that gets a [tick](Self::tick) at this interval, and wakes these groups.
     pub(crate) fn new(interval: Duration, groups: &Arc<GroupEndpoints>) -> Arc<Self> {
-        let (state, published) = Default::default();
-        Arc::new(Self { interval, groups: Arc::clone(groups), state, published })
+        Arc::new(Self {
+            interval,
+            groups: Arc::clone(groups),
+            state: Mutex::default(),
+            published: watch::Sender::default(),
+        })
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Presences> {
@@ -132,7 +136,10 @@ impl FailureDetector {
         let outcome = change(&mut state);
         let now = state.peers.iter().map(|(&id, peer)| (id, self.presence(peer)));
         let now = Presences(Arc::new(now.collect()));
-        let is_new = self.published.send_if_modified(|it| std::mem::replace(it, now) != *it);
+        let is_new = self.published.send_if_modified(|published| {
+            let before = std::mem::replace(published, now);
+            before != *published
+        });
         drop(state);
         if is_new {
             self.groups.notify_all(Notice::Wake);
@@ -143,9 +150,13 @@ impl FailureDetector {
 
 impl Drop for Connected {
     fn drop(&mut self) {
-        let is_other =
-            |id: &NodeId, it: &mut Monitored| (*id, it.connection) != (self.peer, self.connection);
-        self.detector.update(|state| state.peers.retain(is_other));
+        self.detector.update(|state| {
+            if let Some(peer) = state.peers.get(&self.peer)
+                && peer.connection == self.connection
+            {
+                state.peers.remove(&self.peer);
+            }
+        });
     }
 }
 

@@ -27,13 +27,15 @@ pub(crate) async fn probe_then_execute(
         return Err(refusal);
     }
     // Over slow links, a new leader needs longer to hear from all voters than one transfer waits.
-    let timeout = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+    let retry_limit = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     let begun = Instant::now();
     loop {
-        let end = admin_requests.execute(order, deadline).await;
-        let is_unheard = end == Err(OrderError::Transfer(TransferRefusal::NotAlive));
-        if !(is_unheard && identity.slow_links.is_any_slow() && begun.elapsed() < timeout) {
-            return end;
+        let result = admin_requests.execute(order, deadline).await;
+        let is_target_unheard = result == Err(OrderError::Transfer(TransferRefusal::NotAlive));
+        let should_retry =
+            is_target_unheard && identity.slow_links.is_any_slow() && begun.elapsed() < retry_limit;
+        if !should_retry {
+            return result;
         }
         sleep(RETRY_PAUSE).await;
     }
@@ -47,7 +49,7 @@ async fn probe_member(
     order: &LeaderRequest,
     deadline: Instant,
 ) -> Result<(), OrderError> {
-    let (id, given) = match order {
+    let (id, given_address) = match order {
         LeaderRequest::Change(MembershipEdit::AddLearner { id, address, .. }) => {
             (*id, Some(address))
         }
@@ -55,28 +57,33 @@ async fn probe_member(
         _ => return Ok(()),
     };
     let members = identity.lock_admission().membership(group).cloned();
-    let recorded = members.as_ref().and_then(|members| members.directory(id));
-    // Any node may become a learner whose directory is not recorded yet.
-    let is_taken = recorded.is_some() || members.is_some_and(|members| members.is_voter(id));
-    let known = identity.book.address_to_dial(id, 0);
-    let Some(address) = given.or(known.as_ref()).filter(|it| is_taken && is_valid_contact(it, ""))
-    else {
+    let recorded_directory = members.as_ref().and_then(|members| members.directory(id));
+    let is_id_taken =
+        recorded_directory.is_some() || members.is_some_and(|members| members.is_voter(id));
+    let known_address = identity.book.address_to_dial(id, 0);
+    let Some(address) = given_address.or(known_address.as_ref()) else {
         return Ok(());
     };
+    if !is_id_taken || !is_valid_contact(address, "") {
+        return Ok(());
+    }
     let limit = deadline.saturating_duration_since(Instant::now()) / 2;
     let timer = ReceiptTimer::default();
     let calling = open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT, &timer);
     let called = timeout(limit, calling).await;
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {
-        Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
+        Ok((_, peer)) => {
+            recorded_directory.is_none() || peer.process.directory == recorded_directory
+        }
         Err(LinkError::Refused(_)) => false,
         Err(why) => match why.refusal().map(|it| it.reason) {
             None
             | Some(RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version) => {
-                recorded.is_none() || known.as_ref() == Some(address)
+                recorded_directory.is_none() || known_address.as_ref() == Some(address)
             }
-            Some(reason) => reason == RefusalReason::Itself,
+            Some(RefusalReason::Itself) => true,
+            Some(_) => false,
         },
     };
-    is_member.ok_or(OrderError::LostDirectory(id))
+    if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }
 }

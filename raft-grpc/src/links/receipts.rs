@@ -32,7 +32,11 @@ pub(crate) async fn send_receipts(
 ) -> std::convert::Infallible {
     loop {
         sleep(INTERVAL).await;
-        if has_read.is_none_or(|it| it.swap(false, Ordering::Relaxed)) {
+        let is_due = match has_read {
+            Some(has_read) => has_read.swap(false, Ordering::Relaxed),
+            None => true,
+        };
+        if is_due {
             let content = Some(Content::Receipt(wire::Receipt {}));
             let _ = replies.try_send(Ok(wire::PeerReply { content })); // A queued one says the same.
         }
@@ -49,16 +53,24 @@ impl ReceiptTimer {
         self.lock_start_time().get_or_insert_with(Instant::now);
     }
 
-    /// Starts the timer anew, or stops it.
-    pub(crate) fn reset(&self, runs: bool) {
-        *self.lock_start_time() = runs.then(Instant::now);
+    /// Starts the timer anew, because the peer has answered.
+    pub(crate) fn restart(&self) {
+        *self.lock_start_time() = Some(Instant::now());
+    }
+
+    /// Stops the timer, because no receipt is expected.
+    pub(crate) fn stop(&self) {
+        *self.lock_start_time() = None;
     }
 
     /// Whether this connection is stalled while `other` works. A peer that is gone stalls neither.
     pub(crate) fn is_stalled_relative_to(&self, other: &Self, is_slow: bool) -> bool {
         let limit = if is_slow { SLOW_STALLED_AFTER } else { STALLED_AFTER };
         let (own, other) = (*self.lock_start_time(), *other.lock_start_time());
-        own.zip(other).is_some_and(|(own, other)| other >= own + limit)
+        match (own, other) {
+            (Some(own), Some(other)) => other >= own + limit,
+            _ => false,
+        }
     }
 
     pub(crate) fn has_receipt_since(&self, moment: Instant) -> bool {

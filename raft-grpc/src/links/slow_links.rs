@@ -46,7 +46,7 @@ impl SlowLinks {
 pub(crate) struct LinkSpeed {
     is_slow: AtomicBool,
     scouted_at: Mutex<Option<Instant>>,
-    connected_at: Mutex<Option<Instant>>,
+    last_success_begun_at: Mutex<Option<Instant>>,
 }
 
 impl LinkSpeed {
@@ -62,7 +62,7 @@ impl LinkSpeed {
     /// The attempt that began last counts, because an earlier one may have waited for a partition
     /// to end.
     pub(crate) fn record_success(&self, begun: Instant) {
-        let mut latest = lock(&self.connected_at);
+        let mut latest = lock(&self.last_success_begun_at);
         if latest.is_none_or(|latest| latest <= begun) {
             *latest = Some(begun);
             self.is_slow.store(begun.elapsed() > QUICK_CONNECT_MAX, Ordering::Relaxed);

@@ -66,7 +66,11 @@ impl LogDeduplicator {
     fn log_once_at(&self, words: &str, now: Instant, write: impl FnOnce() -> bool) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.retain(|(_, at)| now.saturating_duration_since(*at) < REPEATED_AFTER);
-        if told.iter().any(|(known, _)| known == words) || !write() {
+        if told.iter().any(|(known, _)| known == words) {
+            return;
+        }
+        let is_written = write();
+        if !is_written {
             return;
         }
         if told.len() == WORDS_MAX {

@@ -73,9 +73,9 @@ pub(crate) async fn accept_tls(
 }
 
 fn peer_certificate_names(stream: &TlsStream<Stream>) -> CertificateNames {
-    let certificates = stream.get_ref().1.peer_certificates();
-    let own = certificates.and_then(<[_]>::first);
-    own.map_or_default(CertificateNames::from_certificate)
+    let (_socket, session) = stream.get_ref();
+    let leaf = session.peer_certificates().and_then(<[_]>::first);
+    leaf.map_or_default(CertificateNames::from_certificate)
 }
 
 /// Describes why a handshake failed, in plain words for common mistakes.

@@ -37,7 +37,8 @@ impl ChannelSelector {
             Message::AppendEntries { entries, round, .. } => {
                 let latest = (envelope.term, *round);
                 let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
-                let begins_round = rounds.insert(envelope.group, latest) != Some(latest);
+                let previous = rounds.insert(envelope.group, latest);
+                let begins_round = previous != Some(latest);
                 // A heartbeat begins a round and does not refer to entries that are still on their
                 // way. Later messages of the same round may ask whether earlier entries have
                 // arrived, so they must not overtake them.

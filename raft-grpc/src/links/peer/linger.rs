@@ -18,9 +18,9 @@ const LINGER: Duration = Duration::from_millis(1);
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     /// When the last message came, if it was a notice that left on its own.
-    lone_notice: Option<Instant>,
+    lone_notice_at: Option<Instant>,
     /// Whether waiting would have saved a frame the last time.
-    pays: bool,
+    is_link_busy: bool,
 }
 
 impl Linger {
@@ -30,17 +30,20 @@ impl Linger {
         queue: &mut Receiver<Envelope>,
     ) -> Option<(Option<Envelope>, Envelope)> {
         let first = queue.recv().await?;
-        if let Some(came) = self.lone_notice.take() {
-            self.pays = came.elapsed() < LINGER;
+        if let Some(notice_at) = self.lone_notice_at {
+            self.lone_notice_at = None;
+            self.is_link_busy = notice_at.elapsed() < LINGER;
         }
-        if matches!(&first.message, Message::AppendEntries { entries, .. } if entries.is_empty()) {
+        let is_notice =
+            matches!(&first.message, Message::AppendEntries { entries, .. } if entries.is_empty());
+        if is_notice {
             let now = Instant::now();
-            if self.pays
+            if self.is_link_busy
                 && let Ok(Some(second)) = timeout(LINGER, queue.recv()).await
             {
                 return Some((Some(first), second));
             }
-            self.lone_notice = Some(now);
+            self.lone_notice_at = Some(now);
         }
         Some((None, first))
     }

@@ -14,19 +14,29 @@ pub(super) struct SharedMembers {
 impl SharedMembers {
     /// Sets the members of a group on the node `own`, or removes the group. Returns whether that
     /// is a change.
-    pub(super) fn set(&mut self, own: NodeId, group: GroupId, now: Option<&Membership>) -> bool {
-        if self.groups.get(&group) == now {
+    pub(super) fn set(&mut self, own: NodeId, group: GroupId, new: Option<&Membership>) -> bool {
+        if self.groups.get(&group) == new {
             return false;
         }
-        let before = self.groups.remove(&group);
-        for id in before.iter().filter(|it| it.contains(own)).flat_map(Membership::nodes) {
-            self.shared_groups.entry(id).and_modify(|count| *count -= 1);
+        let old = self.groups.remove(&group);
+        if let Some(old) = &old
+            && old.contains(own)
+        {
+            for id in old.nodes() {
+                self.shared_groups.entry(id).and_modify(|count| *count -= 1);
+            }
         }
-        for id in now.into_iter().filter(|it| it.contains(own)).flat_map(Membership::nodes) {
-            *self.shared_groups.entry(id).or_default() += 1;
+        if let Some(new) = new
+            && new.contains(own)
+        {
+            for id in new.nodes() {
+                *self.shared_groups.entry(id).or_default() += 1;
+            }
         }
         self.shared_groups.retain(|&id, count| *count > 0 && id != own);
-        self.groups.extend(now.map(|members| (group, members.clone())));
+        if let Some(new) = new {
+            self.groups.insert(group, new.clone());
+        }
         true
     }
 
@@ -35,7 +45,7 @@ impl SharedMembers {
         self.shared_groups.contains_key(&id)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+    pub(super) fn has_groups(&self) -> bool {
+        !self.groups.is_empty()
     }
 }

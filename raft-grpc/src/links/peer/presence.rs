@@ -16,10 +16,10 @@ impl Links {
     pub(crate) fn confirm_presence(&self, peers: &[NodeId]) -> bool {
         let links = self.read_links();
         let states = || peers.iter().filter_map(|peer| Some(&links.get(peer)?.state));
-        let last_arrival = states().filter_map(|link| *lock(&link.connected_at)).max();
+        let last_connected_at = states().filter_map(|link| *lock(&link.connected_at)).max();
         let mut present = 0;
         for link in states().filter(|link| link.is_connected()) {
-            if last_arrival.is_some_and(|it| link.urgent.has_receipt_since(it)) {
+            if last_connected_at.is_some_and(|at| link.urgent_timer.has_receipt_since(at)) {
                 present += 1;
             } else {
                 link.is_ping_due.notify_one();
@@ -30,11 +30,14 @@ impl Links {
 
     /// Returns when the link to this peer is down, or its connection for entries is stalled.
     pub(crate) async fn await_loss_of_spare(&self, peer: NodeId) {
-        let Some(mut connected) = self.with_state(peer, |link| link.connected.subscribe()) else {
+        let Some(mut connected) = self.with_connected_link(peer, |link| link.connected.subscribe())
+        else {
             return;
         };
-        while self.with_state(peer, LinkState::are_entries_stalled) == Some(false) {
-            if timeout(KEEPALIVE_INTERVAL, connected.changed()).await.is_ok() {
+        let is_usable = |link: &LinkState| !link.are_entries_stalled();
+        while self.with_connected_link(peer, is_usable) == Some(true) {
+            let has_disconnected = timeout(KEEPALIVE_INTERVAL, connected.changed()).await.is_ok();
+            if has_disconnected {
                 return;
             }
         }
@@ -44,9 +47,10 @@ impl Links {
     pub(crate) async fn await_silence(&self, peer: NodeId, time: Duration) {
         loop {
             let asked = Instant::now();
-            self.with_state(peer, |link| link.is_ping_due.notify_one());
+            self.with_connected_link(peer, |link| link.is_ping_due.notify_one());
             sleep(time).await;
-            if self.with_state(peer, |link| link.urgent.has_receipt_since(asked)) != Some(true) {
+            let has_answered = |link: &LinkState| link.urgent_timer.has_receipt_since(asked);
+            if self.with_connected_link(peer, has_answered) != Some(true) {
                 return;
             }
         }

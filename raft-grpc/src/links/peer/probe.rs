@@ -49,25 +49,28 @@ impl LinkState {
         if !self.probes.is_used.load(Ordering::Relaxed) {
             return None;
         }
-        let (is_stalled, state) = (self.was_recently_stalled(), &mut *lock(&self.probes.state));
-        let groups = std::iter::from_fn(|| state.unreached_groups.pop_first());
-        let unreached_groups = Vec::from_iter(groups.take(GROUPS_MAX).map(|it| it.0));
-        let has_length = !unreached_groups.is_empty() || std::mem::take(&mut state.is_request_due);
-        let bytes = if has_length { state.bytes } else { 0 };
-        let probe = Probe { unreached_groups, bytes, is_stalled, ..Probe::default() };
-        (has_length || is_stalled).then_some(probe)
+        let is_stalled = self.was_recently_stalled();
+        let mut state = lock(&self.probes.state);
+        let mut unreached_groups: Vec<u64> = Vec::new();
+        while unreached_groups.len() < GROUPS_MAX
+            && let Some(group) = state.unreached_groups.pop_first()
+        {
+            unreached_groups.push(group.0);
+        }
+        if !unreached_groups.is_empty() {
+            Some(Probe { unreached_groups, bytes: state.bytes, is_stalled, ..Probe::default() })
+        } else if state.is_request_due {
+            state.is_request_due = false;
+            Some(Probe { bytes: state.bytes, is_stalled, ..Probe::default() })
+        } else if is_stalled {
+            Some(Probe { is_stalled, ..Probe::default() })
+        } else {
+            None
+        }
     }
 }
 
 impl Links {
-    pub(super) fn with_state<T>(
-        &self,
-        peer: NodeId,
-        act: impl FnOnce(&LinkState) -> T,
-    ) -> Option<T> {
-        self.read_links().get(&peer).filter(|it| it.state.is_connected()).map(|it| act(&it.state))
-    }
-
     /// Tells a leader that proposals for these groups were lost, in frames of up to so many bytes.
     pub(crate) fn report_unreached(&self, leader: NodeId, groups: BTreeSet<GroupId>, bytes: usize) {
         // A group that sleeps between its turns would never find out that it cannot forward.
@@ -75,34 +78,37 @@ impl Links {
             self.groups.notify(group, Notice::Wake);
         }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        self.with_state(leader, |link| {
+        self.with_connected_link(leader, |link| {
             link.probes.update(bytes, |it| it.unreached_groups.extend(groups));
         });
     }
 
     /// Asks a peer for padding, and so for a request for padding.
     pub(crate) fn probe(&self, peer: NodeId, bytes: u32) {
-        self.with_state(peer, |link| link.probes.update(bytes, |it| it.is_request_due = true));
+        self.with_connected_link(peer, |link| {
+            link.probes.update(bytes, |it| it.is_request_due = true);
+        });
     }
 
     /// Whether large packets are lost on the way to this peer, or from it.
     pub(crate) fn loses_large_packets(&self, peer: NodeId) -> bool {
         let is_reported = |link: &LinkState| is_recent(lock(&link.probes.state).peer_stalled_at);
-        self.was_recently_stalled(peer) || self.with_state(peer, is_reported) == Some(true)
+        self.was_recently_stalled(peer) || self.with_connected_link(peer, is_reported) == Some(true)
     }
 
     pub(crate) fn on_probe(&self, peer: NodeId, probe: &Probe) {
         for &group in probe.unreached_groups.iter().take(GROUPS_MAX) {
             self.groups.notify(GroupId(group), Notice::Unreached(probe.bytes));
         }
-        self.with_state(peer, |LinkState { probes, .. }| {
+        self.with_connected_link(peer, |LinkState { probes, .. }| {
             if probe.is_stalled {
                 lock(&probes.state).peer_stalled_at = Some(Instant::now());
             }
             let is_request = probe.bytes > 0 && probe.unreached_groups.is_empty();
             if is_request && !is_recent(lock(&probes.state).padded_at) {
                 probes.update(probe.bytes, |it| {
-                    (it.padded_at, it.is_request_due) = (Some(Instant::now()), true);
+                    it.padded_at = Some(Instant::now());
+                    it.is_request_due = true;
                 });
                 probes.is_padding_due.notify_one();
             }

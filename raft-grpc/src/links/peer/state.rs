@@ -32,7 +32,7 @@ pub(super) struct LinkState {
     pub(super) heard: AtomicBool,
     /// The reason why the peer refuses this node, as the peer words it.
     pub(super) refusal: Mutex<Option<HandshakeRefusal>>,
-    pub(super) answer: Mutex<HandshakeResult>,
+    pub(super) handshake_result: Mutex<HandshakeResult>,
     pub(super) error: Mutex<Option<String>>,
     /// The result of the [connection check](super::check).
     pub(super) new_connection_error: Mutex<Option<String>>,
@@ -45,15 +45,15 @@ pub(super) struct LinkState {
     /// Asks for a request that has no other purpose than its receipt.
     pub(super) is_ping_due: Notify,
     /// The timer of each channel.
-    pub(super) urgent: ReceiptTimer,
-    pub(super) entries: ReceiptTimer,
-    pub(super) pieces: ReceiptTimer,
+    pub(super) urgent_timer: ReceiptTimer,
+    pub(super) entries_timer: ReceiptTimer,
+    pub(super) chunks_timer: ReceiptTimer,
     pub(super) stalled_at: Mutex<Option<Instant>>,
     pub(super) probes: Probes,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
-    pub(super) wake: Notify,
+    pub(super) is_retry_due: Notify,
     /// Asks for a frame, with or without messages.
-    pub(super) keepalive: Notify,
+    pub(super) is_frame_due: Notify,
     /// The groups and terms whose leadership this node has given up. The next frame tells the peer.
     pub(super) resignations: Mutex<BTreeMap<GroupId, Term>>,
 }
@@ -86,7 +86,7 @@ impl LinkState {
             dropped_meter: dropped_messages_counter(peer),
             heard: AtomicBool::new(false),
             refusal: Mutex::default(),
-            answer: Mutex::default(),
+            handshake_result: Mutex::default(),
             error: Mutex::default(),
             new_connection_error: Mutex::default(),
             is_check_due: Notify::new(),
@@ -94,13 +94,13 @@ impl LinkState {
             entry_connection: Mutex::default(),
             speed,
             is_ping_due: Notify::new(),
-            urgent: ReceiptTimer::default(),
-            entries: ReceiptTimer::default(),
-            pieces: ReceiptTimer::default(),
+            urgent_timer: ReceiptTimer::default(),
+            entries_timer: ReceiptTimer::default(),
+            chunks_timer: ReceiptTimer::default(),
             stalled_at: Mutex::default(),
             probes: Probes::default(),
-            wake: Notify::new(),
-            keepalive: Notify::new(),
+            is_retry_due: Notify::new(),
+            is_frame_due: Notify::new(),
             resignations: Mutex::default(),
         }
     }
@@ -110,7 +110,7 @@ impl LinkState {
     }
 
     pub(super) fn lock_handshake_result(&self) -> MutexGuard<'_, HandshakeResult> {
-        self.answer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handshake_result.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn lock_error(&self) -> MutexGuard<'_, Option<String>> {
@@ -124,13 +124,14 @@ impl LinkState {
     }
 
     pub(super) fn are_entries_stalled(&self) -> bool {
-        self.entries.is_stalled_relative_to(&self.urgent, self.speed.is_slow())
+        self.entries_timer.is_stalled_relative_to(&self.urgent_timer, self.speed.is_slow())
     }
 
     fn is_stalled(&self) -> bool {
-        let is_stalled =
-            |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent, self.speed.is_slow());
-        self.is_connected() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
+        let is_stalled = |timer: &ReceiptTimer| {
+            timer.is_stalled_relative_to(&self.urgent_timer, self.speed.is_slow())
+        };
+        self.is_connected() && (is_stalled(&self.entries_timer) || is_stalled(&self.chunks_timer))
     }
 
     /// Whether the link was stalled lately. The peer closes a stalled connection, and the next one
@@ -138,7 +139,8 @@ impl LinkState {
     pub(super) fn was_recently_stalled(&self) -> bool {
         let mut stalled_at = self.stalled_at.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_stalled() {
-            if stalled_at.is_none_or(|at| at.elapsed() >= STALL_REMEMBERED) {
+            let is_new_stall = stalled_at.is_none_or(|at| at.elapsed() >= STALL_REMEMBERED);
+            if is_new_stall {
                 self.is_check_due.notify_one(); // The check finds out whether the link is only slow.
             }
             *stalled_at = Some(Instant::now());
