@@ -1,7 +1,12 @@
 //! The limit of what a caller can make this node buffer before it has passed the handshake.
 //!
-//! A server's HTTP/2 windows are the same for all callers, and a peer needs wide ones. So the bytes of
-//! any other connection are counted, and it is closed when it has sent too many.
+//! A server's HTTP/2 windows are the same for all callers, and a peer needs wide windows. So each
+//! connection has an *allowance* of bytes until its caller has proved to be a peer. A connection
+//! that exceeds its allowance is closed.
+//!
+//! A health checker never begins the handshake, and may stay connected for months. So an allowance
+//! is *renewed*: its count begins anew while the connection has no open request, and so no unread
+//! bytes in the body of one.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -11,8 +16,8 @@ use std::time::Duration;
 use raft_env::sync::lock;
 use tokio::time::Instant;
 
-/// A health checker never sends a hello, and may stay for months. So the count begins anew, but not more
-/// often than this: a request takes a moment from its first bytes to its handler.
+/// The shortest time between two renewals. A request counts as open only once it has reached its
+/// handler, which is a moment after its first bytes. Those bytes must not be forgotten at once.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What one accepted connection may still send.
@@ -31,7 +36,8 @@ struct Spent {
     since: Instant,
 }
 
-/// A request whose body may have unread bytes.
+/// A guard for a request whose body may have unread bytes. It prevents renewals until it is
+/// dropped.
 #[derive(Debug)]
 pub(crate) struct OpenRequest(Arc<Allowance>);
 
@@ -45,7 +51,7 @@ impl Allowance {
         })
     }
 
-    /// The caller has passed the handshake.
+    /// Removes the limit, because the caller has passed the handshake.
     pub(crate) fn lift(&self) {
         self.is_lifted.store(true, Relaxed);
     }

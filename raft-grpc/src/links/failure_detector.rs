@@ -1,5 +1,8 @@
-//! The failure detector of a host. Hosts send each other keepalives, so that idle groups need no
-//! heartbeats of their own.
+//! The failure detector of a *host*, which is a node that runs many Raft groups.
+//!
+//! Hosts send each other *keepalives*: a frame at a regular interval, even without messages. So
+//! idle groups need no heartbeats of their own. They watch the *presence* of their peers instead,
+//! and the detector wakes them whenever a presence changes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +15,8 @@ use tokio::sync::watch;
 use crate::inbox::Notice;
 use crate::links::groups::dispatch::GroupEndpoints;
 
-/// A host is down when it has been silent for so many keepalive intervals: an election timeout.
+/// A host is down when it has been silent for this many keepalive intervals. Together they last an
+/// election timeout.
 pub(crate) const KEEPALIVES_PER_TIMEOUT: u32 = 3;
 
 /// What this host knows of another node.
@@ -22,8 +26,8 @@ pub(crate) enum PeerPresence {
     Down,
     /// Connected, but it sends no keepalives, and expects heartbeats.
     Unmonitored,
-    /// Alive. The epoch changes with each new connection in either direction, because messages may
-    /// have been lost, or the peer restarted.
+    /// Alive. The *epoch* is a number that changes with each new connection in either direction. It
+    /// shows that messages may have been lost, or that the peer may have restarted.
     Up { epoch: u64 },
 }
 
@@ -49,21 +53,25 @@ pub(crate) struct FailureDetector {
 struct DetectorState {
     /// The peers to which this host has a connection.
     peers: BTreeMap<NodeId, Monitored>,
+    /// The last epoch that was given to any peer.
     last_epoch: u64,
 }
 
 #[derive(Debug)]
 struct Monitored {
-    /// The epoch that began with the outgoing connection, and the current one.
+    /// Identifies the outgoing connection, by the epoch that began with it.
     connection: u64,
+    /// The current epoch. A new incoming connection changes it too.
     epoch: u64,
-    /// The interval of its keepalives.
+    /// The interval of the peer's keepalives, or `None` if it sends none.
     keepalive: Option<Duration>,
-    /// Counted in ticks, so that a pause of this process makes no peer look silent.
+    /// The time since the peer's last frame. Each tick adds one interval to it. No clock is read,
+    /// so that a pause of this process makes no peer look silent.
     silence: Duration,
 }
 
-/// An outgoing connection. The peer is down when this is dropped.
+/// The guard of an outgoing connection. The peer is down when the guard of its latest connection is
+/// dropped.
 pub(crate) struct Connected {
     detector: Arc<FailureDetector>,
     peer: NodeId,
@@ -85,6 +93,8 @@ impl FailureDetector {
         self.published.subscribe()
     }
 
+    /// Records a new outgoing connection to `peer`, which begins an epoch. `keepalive` is the
+    /// interval of the peer's keepalives, if it sends any.
     pub(crate) fn on_connected(
         self: &Arc<Self>,
         peer: NodeId,
@@ -99,7 +109,8 @@ impl FailureDetector {
         Connected { detector: Arc::clone(self), peer, connection }
     }
 
-    /// Records a frame on a peer's stream of urgent messages.
+    /// Records a frame on a peer's stream of urgent messages. `is_first` marks the first frame of a
+    /// new incoming connection, which begins an epoch.
     pub(crate) fn on_frame(&self, peer: NodeId, is_first: bool) {
         let mut state = lock(&self.state);
         let DetectorState { peers, last_epoch } = &mut *state;
@@ -112,15 +123,18 @@ impl FailureDetector {
         }
         if self.presence(peer) != before {
             drop(state);
+            // The state has changed already, and only has to be published.
             self.update(|_| ());
         }
     }
 
+    /// Counts one more interval of silence for every peer.
     pub(crate) fn tick(&self) {
         self.update(|state| state.peers.values_mut().for_each(|it| it.silence += self.interval));
     }
 
     fn presence(&self, peer: &Monitored) -> PeerPresence {
+        // The longer of the two hosts' intervals counts.
         let timeout =
             |theirs: Duration| theirs.max(self.interval).saturating_mul(KEEPALIVES_PER_TIMEOUT);
         match peer.keepalive {
@@ -130,7 +144,8 @@ impl FailureDetector {
         }
     }
 
-    /// Changes the state, and wakes all groups if any presence differs then.
+    /// Applies `change`, and publishes the resulting presences. Wakes all groups if any presence
+    /// has changed.
     fn update<T>(&self, change: impl FnOnce(&mut DetectorState) -> T) -> T {
         let mut state = lock(&self.state);
         let outcome = change(&mut state);
@@ -151,6 +166,7 @@ impl FailureDetector {
 impl Drop for Connected {
     fn drop(&mut self) {
         self.detector.update(|state| {
+            // If a newer connection has replaced this one, the peer stays.
             if let Some(peer) = state.peers.get(&self.peer)
                 && peer.connection == self.connection
             {

@@ -1,5 +1,9 @@
-//! The probe before an existing member is added again or promoted: the node at the address must be
-//! that member.
+//! The check before an existing member is added again or promoted. The leader calls the address,
+//! because the node there must be that member, and not another node with the same node id.
+//!
+//! Such nodes differ in their *directory*: the random id of their data directory, which the
+//! membership records for each member. A node that has lost its disk has a new directory, and none
+//! of the member's votes and entries.
 
 use raft_core::{GroupId, TransferRefusal};
 use tokio::time::{Instant, sleep, timeout};
@@ -13,7 +17,8 @@ use crate::links::handshake::{LocalNode, RefusalReason};
 use crate::links::receipts::ReceiptTimer;
 use crate::links::slow_links::SLOW_TIMEOUT;
 
-/// Executes an admin request on this node, unless the request mistakes another node for a member.
+/// Executes the admin request `order` on this node, unless the request mistakes another node for a
+/// member.
 pub(crate) async fn probe_then_execute(
     identity: &LocalNode,
     admin_requests: &AdminSender,
@@ -22,11 +27,15 @@ pub(crate) async fn probe_then_execute(
     deadline: Instant,
 ) -> Result<AdminOutcome, OrderError> {
     if let Err(refusal) = probe_member(identity, group, order, deadline).await {
-        // The refusal advises a removal, and a successor may have replaced that member already.
+        // The refusal advises the operator to remove the member. Only a confirmed leader may say
+        // so: a newer leader may have replaced that member already.
         admin_requests.confirm_leadership(deadline).await?;
         return Err(refusal);
     }
-    // Over slow links, a new leader needs longer to hear from all voters than one transfer waits.
+
+    // A transfer of leadership is refused if the leader has not heard from the target. Over slow
+    // links, a new leader needs longer to hear from all voters than one transfer waits. So such a
+    // transfer is retried for a while.
     let retry_limit = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     let begun = Instant::now();
     loop {
@@ -41,8 +50,8 @@ pub(crate) async fn probe_then_execute(
     }
 }
 
-/// Refuses to add or promote a member if another node answers at the given address. If the member's
-/// directory is recorded, that must answer there, unless it is the member's known address.
+/// Refuses to add or promote a member if the node at its address is not that member. Other requests
+/// pass.
 async fn probe_member(
     identity: &LocalNode,
     group: GroupId,
@@ -56,31 +65,43 @@ async fn probe_member(
         LeaderRequest::Change(MembershipEdit::Promote(id)) => (*id, None),
         _ => return Ok(()),
     };
+
     let members = identity.lock_admission().membership(group).cloned();
     let recorded_directory = members.as_ref().and_then(|members| members.directory(id));
+    // Any node may take an id that is neither a voter's nor bound to a directory.
     let is_id_taken =
         recorded_directory.is_some() || members.is_some_and(|members| members.is_voter(id));
+    // The first choice among the member's addresses, as after zero failed attempts.
     let known_address = identity.book.address_to_dial(id, 0);
     let Some(address) = given_address.or(known_address.as_ref()) else {
         return Ok(());
     };
+    // There is nothing to check for a free id, and nothing to call at an invalid address.
     if !is_id_taken || !is_valid_contact(address, "") {
         return Ok(());
     }
+
     let limit = deadline.saturating_duration_since(Instant::now()) / 2;
+    // Opening a stream requires a timer, but only the handshake matters here.
     let timer = ReceiptTimer::default();
     let calling = open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT, &timer);
     let called = timeout(limit, calling).await;
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {
+        // The handshake has succeeded, and has told the node's directory.
         Ok((_, peer)) => {
             recorded_directory.is_none() || peer.process.directory == recorded_directory
         }
+        // This node refuses the node that has answered.
         Err(LinkError::Refused(_)) => false,
+        // No node has answered, or the node has refused this one.
         Err(why) => match why.refusal().map(|it| it.reason) {
             None
             | Some(RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version) => {
+                // The node's identity remains unknown. A member with a recorded directory passes
+                // only at its known address, because a new address needs proof.
                 recorded_directory.is_none() || known_address.as_ref() == Some(address)
             }
+            // The member is this node, which has called itself.
             Some(RefusalReason::Itself) => true,
             Some(_) => false,
         },

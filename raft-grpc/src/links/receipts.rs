@@ -1,5 +1,7 @@
 //! Receipts: the receiver of a stream tells the sender that bytes still arrive. So the sender can
-//! tell a slow connection, on which one message takes seconds, from one that is stuck.
+//! tell a slow connection, on which one message takes seconds, from a *stalled* one, on which
+//! nothing gets through. An idle connection gets receipts too, because its keepalive pings are
+//! bytes that arrive.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,19 +15,22 @@ use crate::links::wire;
 use crate::links::wire::peer_reply::Content;
 
 /// The metadata key with which a caller asks for receipts, and the callee promises them. This node
-/// does not look for it, but a peer of protocol version 2 refuses a stream without it.
+/// always sends receipts, and ignores the key. It still sets the key, because a peer of protocol
+/// version 2 refuses a stream without it.
 pub(crate) const RECEIPTS: &str = "raft-receipts";
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// A connection whose last receipt is this much older than that of another one to the same peer is
-/// stalled. An idle one has keepalive pings.
+/// A connection is stalled if its last receipt is this much older than the last receipt of another
+/// connection to the same peer.
 const STALLED_AFTER: Duration = Duration::from_millis(2500);
 
-/// The same on a slow link, where a new connection takes three round trips until its first receipt.
+/// The same limit for a peer behind a slow link. It must cover the three round trips that a new
+/// connection takes until its first receipt.
 const SLOW_STALLED_AFTER: Duration = Duration::from_secs(7);
 
-/// Sends a receipt for each interval in which `has_read` was set, or for all if nobody sets it.
+/// Sends a receipt after each `INTERVAL` in which bytes have arrived, as the connection signals by
+/// setting `has_read`. If the connection has no such flag, every interval gets a receipt.
 pub(crate) async fn send_receipts(
     has_read: Option<&AtomicBool>,
     replies: &mpsc::Sender<Result<wire::PeerReply, Status>>,
@@ -38,12 +43,14 @@ pub(crate) async fn send_receipts(
         };
         if is_due {
             let content = Some(Content::Receipt(wire::Receipt {}));
-            let _ = replies.try_send(Ok(wire::PeerReply { content })); // A queued one says the same.
+            // If the queue is full, it already holds a receipt, which says the same.
+            let _ = replies.try_send(Ok(wire::PeerReply { content }));
         }
     }
 }
 
-/// Since when a connection waits for a receipt, if it expects any.
+/// Since when a connection has waited for its next receipt. The timer is stopped, and holds `None`,
+/// while the connection expects no receipts.
 #[derive(Debug, Default)]
 pub(crate) struct ReceiptTimer(Mutex<Option<Instant>>);
 
@@ -63,7 +70,9 @@ impl ReceiptTimer {
         *self.lock_start_time() = None;
     }
 
-    /// Whether this connection is stalled while `other` works. A peer that is gone stalls neither.
+    /// Whether this connection is stalled while `other`, to the same peer, works. If the peer is
+    /// gone, both connections lack receipts, and so neither counts as stalled. `is_slow` says
+    /// whether the peer is behind a slow link.
     pub(crate) fn is_stalled_relative_to(&self, other: &Self, is_slow: bool) -> bool {
         let limit = if is_slow { SLOW_STALLED_AFTER } else { STALLED_AFTER };
         let (own, other) = (*self.lock_start_time(), *other.lock_start_time());

@@ -46,6 +46,7 @@ impl Throttle {
 /// Suppresses repeated log lines: a refused node retries every second, for ever.
 #[derive(Debug, Default)]
 pub(crate) struct LogDeduplicator {
+    /// The texts that were written lately, each with its time, the oldest first.
     told: Mutex<VecDeque<(String, Instant)>>,
 }
 
@@ -56,13 +57,14 @@ const REPEATED_AFTER: Duration = Duration::from_mins(1);
 const WORDS_MAX: usize = 16;
 
 impl LogDeduplicator {
-    /// Writes a line, unless the same text was written lately.
+    /// Calls `write` to log a line, unless a line with the text `words` was written lately. `write`
+    /// returns whether it wrote the line. If another limit suppressed the line, the next call tries
+    /// again.
     pub(crate) fn log_once(&self, words: &str, write: impl FnOnce() -> bool) {
         self.log_once_at(words, Instant::now(), write);
     }
 
-    /// `write` returns whether it wrote the line. If another limit suppressed it, the text may be
-    /// written next time.
+    /// `log_once` at a given time.
     fn log_once_at(&self, words: &str, now: Instant, write: impl FnOnce() -> bool) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.retain(|(_, at)| now.saturating_duration_since(*at) < REPEATED_AFTER);

@@ -27,7 +27,7 @@ use crate::links::allowance::Allowance;
 /// The time limit for the TLS handshake of an accepted connection.
 pub(crate) const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The first byte of a TLS record: a handshake begins with one, an alert with the other.
+/// The first byte of a TLS record tells its type. These are the types for a handshake and an alert.
 const TLS_HANDSHAKE: u8 = 0x16;
 const TLS_ALERT: u8 = 0x15;
 
@@ -38,17 +38,19 @@ pub(crate) enum Transport {
     Tls(Box<TlsStream<Stream>>),
 }
 
-/// The address and the certificate's names of an accepted connection.
+/// What is known about the caller of an accepted connection. Less is known if the service is
+/// *mounted*: it runs on a gRPC server of the application, which accepts the connections itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Remote {
-    /// A server of the program may not tell it.
+    /// A mounted service may not learn the address.
     pub(crate) address: Option<SocketAddr>,
     /// The names in the caller's certificate; `None` on a plaintext connection.
     pub(crate) names: Option<Arc<CertificateNames>>,
-    /// Set whenever bytes arrive, for [receipts](crate::links::receipts). `None` on a server of
-    /// the program.
+    /// Set whenever bytes arrive, so that [receipts](crate::links::receipts) can tell the caller
+    /// so. `None` for a mounted service.
     pub(crate) has_read: Option<Arc<AtomicBool>>,
-    /// `None` on a server of the program.
+    /// Limits the bytes that the caller may send before the handshake. `None` for a mounted
+    /// service.
     pub(crate) allowance: Option<Arc<Allowance>>,
 }
 
@@ -96,8 +98,8 @@ fn describe_tls_error(error: &io::Error) -> String {
     }
 }
 
-/// Whether a connection that begins with this byte uses TLS. HTTP/2 never begins so: a client
-/// begins with `P`, and a server with the length of its settings, which is short.
+/// Whether a connection that begins with this byte uses TLS. Plaintext HTTP/2 never begins so: a
+/// client begins with `P`, and a server with the high byte of the length of its short settings.
 pub(crate) fn is_tls_first_byte(first: u8) -> bool {
     first == TLS_HANDSHAKE || first == TLS_ALERT
 }
@@ -106,7 +108,7 @@ pub(crate) fn is_tls_first_byte(first: u8) -> bool {
 #[derive(Clone)]
 pub(crate) struct PeerConnector {
     http: HttpConnector<Resolver>,
-    /// The replacement for TCP, if there is one.
+    /// A network to use instead of TCP, such as a simulated one.
     network: Option<Arc<dyn Network>>,
     resolver: Resolver,
     connect_timeout: Duration,
@@ -197,6 +199,8 @@ impl Service<Uri> for PeerConnector {
 #[derive(Debug)]
 pub(crate) struct OutgoingConnection {
     transport: Transport,
+    /// Whether the first byte has been checked. A TLS connection needs no check, and begins with
+    /// true.
     is_checked: bool,
 }
 

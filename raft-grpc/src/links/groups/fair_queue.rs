@@ -1,6 +1,10 @@
-//! A fair queue that multiplexes several groups onto one resource, such as the stream to another
-//! node. Each group has its own share with two limits, and the receiver takes items from the groups
-//! in turn: a busy or blocked group does not delay the others.
+//! A fair queue that multiplexes several Raft groups onto one resource, such as the stream to
+//! another node. Each group has its own *share*: a queue with limits on its items and its bytes.
+//! The receiver takes items from the shares in turn, so a busy or blocked group does not delay the
+//! others.
+//!
+//! A node may have very many groups, most of them idle. So a share that becomes empty is shrunk, or
+//! dropped if there are many shares.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,14 +14,15 @@ use tokio::sync::Notify;
 
 use crate::common::queue::{ByteSize, QueueError};
 
-/// How much capacity an empty share keeps.
+/// The capacity, in items, to which an empty share is shrunk.
 const ROOM_KEPT: usize = 64;
 
-/// With more shares than this, an empty one is dropped.
+/// While there are more shares than this, a share is dropped when it becomes empty.
 const SHARES_KEPT: usize = 64;
 
-/// So many buffers of dropped shares are used again, if they have no more room than this.
+/// The most buffers of dropped shares that are kept for new shares.
 const BUFFERS_KEPT: usize = 256;
+/// The largest capacity, in items, of a buffer that is kept.
 const BUFFER_ROOM: usize = 4;
 
 /// An item that belongs to a group.
@@ -52,7 +57,8 @@ struct FairQueueState<T> {
     shares: BTreeMap<GroupId, GroupQueue<T>>,
     /// The groups with waiting items, the next one first.
     active: VecDeque<GroupId>,
-    /// The buffers of dropped shares, so that a group with one message allocates none.
+    /// The buffers of dropped shares. New shares reuse them, so that a group with an occasional
+    /// message need not allocate one each time.
     buffers: Vec<VecDeque<T>>,
     /// Whether the sender or the receiver was dropped.
     closed: bool,
@@ -176,6 +182,7 @@ impl<T: HasGroup> Receiver<T> {
         let share = shares.get_mut(&group)?;
         let item = share.items.pop_front()?;
         share.bytes -= item.size_bytes();
+
         if !share.items.is_empty() {
             active.push_back(group);
         } else if has_many {
@@ -192,8 +199,8 @@ impl<T: HasGroup> Receiver<T> {
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        // The items are dropped after the lock is released: dropping a waiter may run code that
-        // locks the queue.
+        // The items are dropped after the lock is released, because dropping an item may run code
+        // that locks the queue.
         drop(self.shared.close());
     }
 }

@@ -1,5 +1,8 @@
-//! The choice of a connection for each message: small messages never wait for large ones, however
-//! slow the network is.
+//! The choice of a connection for each message, so that small messages never wait for large ones,
+//! however slow the network is.
+//!
+//! A leader numbers its broadcasts of heartbeats. Such a number is a *round*, and every
+//! AppendEntries carries the leader's latest round.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -17,10 +20,11 @@ pub(super) enum PeerChannel {
     Chunks,
 }
 
-/// Distinguishes heartbeats from other AppendEntries messages without entries, by the last round of
-/// each group.
+/// Chooses the channels for the messages to one peer. An AppendEntries without entries is a
+/// heartbeat only if it is the first message of its round.
 #[derive(Debug, Default)]
 pub(super) struct ChannelSelector {
+    /// The term and the round of each group's last AppendEntries to this peer.
     rounds: Mutex<BTreeMap<GroupId, (Term, Round)>>,
 }
 

@@ -1,8 +1,10 @@
-//! Piggybacking of commit notices: on a busy link, an AppendEntries without entries waits a moment
-//! for the next message, so that one frame and one wake-up of the follower serve both.
+//! Piggybacking of commit notices. A *notice* is an AppendEntries without entries, by which a
+//! leader tells a follower the new commit index. On a busy link, a notice waits a moment for the
+//! next message, so that one frame and one wake-up of the follower serve both.
 //!
-//! Neither writes nor linearizable reads wait for a notice: the leader answers a write, and the
-//! heartbeat of a read has the commit index too. A follower's read at an index, or by lease, may.
+//! The delay does not slow writes, because the leader answers them. Nor does it slow linearizable
+//! reads, because their heartbeat carries the commit index too. It can delay a follower's read at a
+//! given index, or by lease.
 
 use std::time::Duration;
 
@@ -14,17 +16,20 @@ use crate::links::groups::fair_queue::Receiver;
 /// How long a notice waits. The runtime's timer may add a millisecond.
 const LINGER: Duration = Duration::from_millis(1);
 
-/// Takes messages from the queue for entries.
+/// Takes messages from the queue for entries, and holds a notice back while the link is busy.
 #[derive(Debug, Default)]
 pub(super) struct Linger {
-    /// When the last message came, if it was a notice that left on its own.
+    /// When the last message was taken from the queue, if it was a notice that was sent alone.
     lone_notice_at: Option<Instant>,
-    /// Whether waiting would have saved a frame the last time.
+    /// Whether the last notice that was sent alone had a successor within `LINGER`, so that waiting
+    /// would have saved a frame.
     is_link_busy: bool,
 }
 
 impl Linger {
-    /// The next message, and before it the notice that has waited for it, if there is one.
+    /// Returns `(notice, message)`: the next message, and the notice that was held back for it, if
+    /// any. A notice that is sent alone is returned as the message. `None` means that the queue is
+    /// closed.
     pub(super) async fn next(
         &mut self,
         queue: &mut Receiver<Envelope>,
@@ -34,6 +39,7 @@ impl Linger {
             self.lone_notice_at = None;
             self.is_link_busy = notice_at.elapsed() < LINGER;
         }
+
         let is_notice =
             matches!(&first.message, Message::AppendEntries { entries, .. } if entries.is_empty());
         if is_notice {

@@ -7,18 +7,20 @@ use raft_core::{GroupId, Membership, NodeId};
 #[derive(Debug, Default)]
 pub(super) struct SharedMembers {
     groups: BTreeMap<GroupId, Membership>,
-    /// In how many groups each node is a member together with this one.
+    /// For each other node, the number of groups in which both it and this node are members.
     shared_groups: BTreeMap<NodeId, usize>,
 }
 
 impl SharedMembers {
-    /// Sets the members of a group on the node `own`, or removes the group. Returns whether that
-    /// is a change.
+    /// Sets the members of a group, or removes the group if `new` is `None`. `own` is the id of
+    /// this node. Returns whether anything has changed.
     pub(super) fn set(&mut self, own: NodeId, group: GroupId, new: Option<&Membership>) -> bool {
         if self.groups.get(&group) == new {
             return false;
         }
         let old = self.groups.remove(&group);
+
+        // A group counts only while this node is a member of it.
         if let Some(old) = &old
             && old.contains(own)
         {
@@ -33,6 +35,7 @@ impl SharedMembers {
                 *self.shared_groups.entry(id).or_default() += 1;
             }
         }
+
         self.shared_groups.retain(|&id, count| *count > 0 && id != own);
         if let Some(new) = new {
             self.groups.insert(group, new.clone());
@@ -40,7 +43,7 @@ impl SharedMembers {
         true
     }
 
-    /// Whether this is another member of a group of which this node is a member.
+    /// Whether `id` is another node that shares a group with this node.
     pub(super) fn is_peer(&self, id: NodeId) -> bool {
         self.shared_groups.contains_key(&id)
     }

@@ -1,4 +1,8 @@
-//! Whether peers are still there, for those who expect their answers.
+//! Whether peers are still there, for code that waits for their answers.
+//!
+//! A connection looks open for seconds after its peer has paused or lost its power. Better evidence
+//! is a *receipt*, which a peer sends whenever bytes have reached it. A *ping* is a request whose
+//! only purpose is to cause a receipt.
 
 use std::time::Duration;
 
@@ -11,8 +15,9 @@ use super::state::LinkState;
 use crate::links::connect::KEEPALIVE_INTERVAL;
 
 impl Links {
-    /// Whether all these peers have sent a receipt since the last of them connected. Pings those that
-    /// have not: a connection looks open for seconds after its peer has paused or lost its power.
+    /// Whether all these peers were present at the same time: each is connected, and has sent a
+    /// receipt since the last of them connected. Pings the connected peers that have not, so that a
+    /// later call can succeed.
     pub(crate) fn confirm_presence(&self, peers: &[NodeId]) -> bool {
         let links = self.read_links();
         let states = || peers.iter().filter_map(|peer| Some(&links.get(peer)?.state));
@@ -28,12 +33,15 @@ impl Links {
         present == peers.len()
     }
 
-    /// Returns when the link to this peer is down, or its connection for entries is stalled.
+    /// Returns when the link's connection for entries is of no more use as a *spare*, which carries
+    /// other requests while the peer accepts no new connections. That is when the link is down, or
+    /// when this connection is stalled, and so gets no receipts.
     pub(crate) async fn await_loss_of_spare(&self, peer: NodeId) {
         let Some(mut connected) = self.with_connected_link(peer, |link| link.connected.subscribe())
         else {
             return;
         };
+        // Nothing signals a stall, so the loop polls for it.
         let is_usable = |link: &LinkState| !link.are_entries_stalled();
         while self.with_connected_link(peer, is_usable) == Some(true) {
             let has_disconnected = timeout(KEEPALIVE_INTERVAL, connected.changed()).await.is_ok();
@@ -43,7 +51,8 @@ impl Links {
         }
     }
 
-    /// Returns when this peer has left a ping without a receipt for this time.
+    /// Pings the peer again and again. Returns when a ping has had no receipt within `time`, or
+    /// when the link is down after that time.
     pub(crate) async fn await_silence(&self, peer: NodeId, time: Duration) {
         loop {
             let asked = Instant::now();

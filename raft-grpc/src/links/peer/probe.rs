@@ -1,6 +1,18 @@
-//! Path MTU probes. A leader whose links lose large packets notices that by its own entries. But if
-//! all writes come from followers, and are lost on the way, it has no entries. So the follower tells
-//! it in a small frame, and it exchanges padding with all voters.
+//! Path MTU probes, which find out whether a leader's links lose large packets.
+//!
+//! A link is *stalled* when its small messages get through and its large ones do not. A leader
+//! usually notices that by the entries that it sends. But if all writes come from followers, and
+//! are lost on their way to the leader, then the leader has no entries to send. So the nodes test
+//! their links with *padding*, which is filler bytes:
+//!
+//! 1. The follower sends the leader a small *report*: the groups whose proposals were lost, and the
+//! length of the lost request.
+//! 2. The leader sends each voter a *request* for padding of that length.
+//! 3. A node that gets a request sends the padding on its connection for entries. It also sends a
+//! request back, so that both directions are tested.
+//! 4. If the padding is lost, the sender's link stalls, and the sender tells its peer so.
+//!
+//! All four are a `Probe` in a frame. All but the padding use the connection for urgent messages.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -15,13 +27,16 @@ use super::state::{LinkState, ProbeState, Probes};
 use crate::inbox::Notice;
 use crate::links::wire::frame::Probe;
 
-/// More than a jumbo frame.
+/// The longest padding. It exceeds a jumbo Ethernet frame, so more bytes would make no larger
+/// packets.
 const PADDING_BYTES_MAX: u32 = 9 << 10;
 
-/// The time between two paddings on a link, and for which a peer's report of a stall counts.
+/// The shortest time between two paddings on a link. It is also how long a link counts as stalled
+/// after the peer has said so.
 const INTERVAL: Duration = Duration::from_secs(4);
 
-/// So many groups in a report keep its frame small. The next report has others.
+/// The most groups in one report, so that its frame stays small. Further groups wait for the next
+/// frame.
 const GROUPS_MAX: usize = 16;
 
 fn is_recent(at: Option<Instant>) -> bool {
@@ -29,6 +44,7 @@ fn is_recent(at: Option<Instant>) -> bool {
 }
 
 impl Probes {
+    /// Sets the length to test to `bytes`, applies `change`, and marks the link as probed.
     fn update(&self, bytes: u32, change: impl FnOnce(&mut ProbeState)) {
         let state = &mut lock(&self.state);
         state.bytes = bytes.min(PADDING_BYTES_MAX);
@@ -36,7 +52,7 @@ impl Probes {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
-    /// Returns when the connection for entries is to send padding.
+    /// Waits until padding is due, and returns it for the connection for entries to send.
     pub(super) async fn padding(&self) -> Probe {
         self.is_padding_due.notified().await;
         Probe { padding: vec![0; lock(&self.state).bytes as usize].into(), ..Probe::default() }
@@ -44,7 +60,8 @@ impl Probes {
 }
 
 impl LinkState {
-    /// The probe for the next frame of urgent messages.
+    /// The probe for the next frame of urgent messages: a report if one is due, or else a request.
+    /// Every probe also tells whether this link is stalled.
     pub(super) fn next_probe(&self) -> Option<Probe> {
         if !self.probes.is_used.load(Ordering::Relaxed) {
             return None;
@@ -57,6 +74,7 @@ impl LinkState {
         {
             unreached_groups.push(group.0);
         }
+
         if !unreached_groups.is_empty() {
             Some(Probe { unreached_groups, bytes: state.bytes, is_stalled, ..Probe::default() })
         } else if state.is_request_due {
@@ -71,9 +89,10 @@ impl LinkState {
 }
 
 impl Links {
-    /// Tells a leader that proposals for these groups were lost, in frames of up to so many bytes.
+    /// Reports to a leader that proposals for these groups were lost. `bytes` is the length of the
+    /// longest request that may have been lost.
     pub(crate) fn report_unreached(&self, leader: NodeId, groups: BTreeSet<GroupId>, bytes: usize) {
-        // A group that sleeps between its turns would never find out that it cannot forward.
+        // Wake these groups on this node: an idle group would never notice that it cannot forward.
         for &group in &groups {
             self.groups.notify(group, Notice::Wake);
         }
@@ -83,7 +102,7 @@ impl Links {
         });
     }
 
-    /// Asks a peer for padding, and so for a request for padding.
+    /// Requests `bytes` of padding from a peer. The peer then requests padding from this node too.
     pub(crate) fn probe(&self, peer: NodeId, bytes: u32) {
         self.with_connected_link(peer, |link| {
             link.probes.update(bytes, |it| it.is_request_due = true);
@@ -96,7 +115,9 @@ impl Links {
         self.was_recently_stalled(peer) || self.with_connected_link(peer, is_reported) == Some(true)
     }
 
+    /// Handles a probe from `peer`.
     pub(crate) fn on_probe(&self, peer: NodeId, probe: &Probe) {
+        // A report goes to its groups. Each group that this node leads then probes its voters.
         for &group in probe.unreached_groups.iter().take(GROUPS_MAX) {
             self.groups.notify(GroupId(group), Notice::Unreached(probe.bytes));
         }
@@ -104,6 +125,8 @@ impl Links {
             if probe.is_stalled {
                 lock(&probes.state).peer_stalled_at = Some(Instant::now());
             }
+            // A length without groups is a request. Each request causes a request back, and the
+            // limit of one padding per `INTERVAL` ends that exchange.
             let is_request = probe.bytes > 0 && probe.unreached_groups.is_empty();
             if is_request && !is_recent(lock(&probes.state).padded_at) {
                 probes.update(probe.bytes, |it| {
