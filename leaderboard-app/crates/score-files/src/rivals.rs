@@ -150,7 +150,7 @@ impl Rivals {
         let follows_date = |at: usize| is_score_open && profile(at.wrapping_sub(1)).references > 0;
         // A time in the column after a date may be the time of day.
         let has_whole_times = |at| has_times(at) && !is_part_of_time(at) && !follows_date(at);
-        let prefers_times = columns.candidates(1).into_iter().any(has_whole_times);
+        let prefers_times = columns.candidates(OF_SCORE).into_iter().any(has_whole_times);
         // Only a heading can show which of several columns has the time for the whole race. If one
         // does, the columns with parts of that time are ruled out.
         let is_named_time = !is_score_open && has_whole_times(columns.score);
