@@ -130,9 +130,7 @@ impl Leaderboard {
         bans: Bans,
         (version, raised_at): (Version, LogIndex),
     ) -> Self {
-        let (agreement, latest) = (Agreement::default(), Timestamp::default());
-        let (recent, collector) = (Arc::default(), NameCollector::new(&names));
-        let (restores, last_removal) = (0, LogIndex(0));
+        let collector = NameCollector::new(&names);
         Self {
             names,
             collector,
@@ -146,11 +144,11 @@ impl Leaderboard {
             erasure_mark: ErasureMark::default(),
             revisions: Revisions::default(),
             staff_changes: StaffChanges::default(),
-            agreement,
-            recent,
-            latest,
-            restores,
-            last_removal,
+            agreement: Agreement::default(),
+            recent: Arc::default(),
+            latest: Timestamp::default(),
+            restores: 0,
+            last_removal: LogIndex(0),
             hidden: HiddenPlayers::default(),
             last_erasure: LogIndex(0),
             last_without_effect: LogIndex(0),
@@ -219,8 +217,8 @@ impl Leaderboard {
     /// The digest of the whole state. It is equal on all nodes that have applied the same index.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let mut rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
-        rest = rest.and(self.hidden.digest()).and(self.names.display_digest());
+        let mut digest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
+        digest = digest.and(self.hidden.digest()).and(self.names.display_digest());
         if self.version.has_watermarks() {
             let mut bytes = vec![b'v', self.version.get()];
             bytes.extend(self.raised_at.0.to_le_bytes());
@@ -228,11 +226,13 @@ impl Leaderboard {
             if let Some(mark) = self.erasure_mark() {
                 mark.encode_into(&mut bytes);
             }
-            rest.add(&bytes);
+            digest.add(&bytes);
         }
-        self.stagings.iter().for_each(|(name, it)| it.add_to_digest(name, &mut rest));
-        rest = rest.and(self.revisions.digest()).and(self.staff_changes.digest());
-        rest.and(self.boards.digest())
+        for (name, staging) in &self.stagings {
+            staging.add_to_digest(name, &mut digest);
+        }
+        digest = digest.and(self.revisions.digest()).and(self.staff_changes.digest());
+        digest.and(self.boards.digest())
     }
 
     /// The banned players in the order of their names, after this one.
@@ -251,9 +251,9 @@ impl Leaderboard {
     /// How far the time of the boards is ahead of the clock of the cluster. Their days, weeks and
     /// months stand still for that long.
     pub fn ahead_of(&self, now: Timestamp) -> Duration {
-        let begun =
+        let latest_season_start =
             self.boards.values().map(BoardState::latest_season_start).max().unwrap_or_default();
-        let time = self.time.at_log_time(self.latest).max(begun);
+        let time = self.time.at_log_time(self.latest).max(latest_season_start);
         Duration::from_millis(time.0.saturating_sub(now.0))
     }
 
@@ -309,8 +309,10 @@ impl Leaderboard {
     /// When the next season ends or is sealed.
     #[must_use]
     pub fn next_rollover(&self) -> Option<Timestamp> {
-        let next = self.boards.due_by(Timestamp(u64::MAX)).next()?.next_season_deadline();
-        (next.0 < u64::MAX).then_some(next)
+        const NEVER: Timestamp = Timestamp(u64::MAX);
+        let first_due = self.boards.due_by(NEVER).next()?;
+        let deadline = first_due.next_season_deadline();
+        if deadline == NEVER { None } else { Some(deadline) }
     }
 
     /// Applies an entry, as a node does.

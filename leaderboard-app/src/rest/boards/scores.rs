@@ -139,8 +139,12 @@ impl InvalidScore {
             player: String,
         }
         // serde would take an array too.
-        let named = serde_json::from_str::<Named>(item).ok().filter(|_| item.starts_with('{'));
-        Self { player: named.map(|it| it.player), problem }
+        let is_object = item.starts_with('{');
+        let player = match serde_json::from_str::<Named>(item) {
+            Ok(named) if is_object => Some(named.player),
+            _ => None,
+        };
+        Self { player, problem }
     }
 
     fn to_batch_result(&self) -> Settled<'_> {
@@ -170,8 +174,10 @@ impl ParsedScore {
             score: i64,
         }
         // serde would take an array too.
-        let PlainScore { player, score } =
-            serde_json::from_str(json).ok().filter(|_| json.starts_with('{'))?;
+        if !json.starts_with('{') {
+            return None;
+        }
+        let PlainScore { player, score } = serde_json::from_str(json).ok()?;
         Self::without_metadata(player, score)
     }
 
@@ -233,7 +239,7 @@ impl ParsedScore {
             previous: receipt.previous.map(Score::get),
             score: receipt.score.get(),
             improved,
-            rank: Some(receipt.rank).filter(|rank| *rank > 0),
+            rank: if receipt.rank == 0 { None } else { Some(receipt.rank) },
             of: receipt.of,
             seasons: None,
         })
@@ -245,10 +251,10 @@ impl ParsedScore {
         outcome: Outcome,
         position: LogPosition,
         board: &BoardId,
-        after: Option<Board<'a>>,
+        board_after: Option<Board<'a>>,
     ) -> Settled<'a> {
         match self.to_receipt(outcome, position, board) {
-            Ok(receipt) => Settled::Counted(receipt.with_season_ranks(after)),
+            Ok(receipt) => Settled::Counted(receipt.with_season_ranks(board_after)),
             Err(problem) => {
                 let player = Some(self.player.as_str());
                 Settled::Refused(Refused { player, error: Reason::from_problem(&problem) })
@@ -263,12 +269,14 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let allowed =
         &["player", "score", "metadata", "scores", "season", "all_time_only", "season_ranks"];
     let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
-    let season =
-        target_season(params.text("season")?, params.boolean("all_time_only")?.unwrap_or(false))?;
+    let season_name = params.text("season")?;
+    let is_all_time_only = params.boolean("all_time_only")?.unwrap_or(false);
+    let season = target_season(season_name, is_all_time_only)?;
     let wants_ranks = params.boolean("season_ranks")?.unwrap_or(false);
-    let slice = match params.has("scores") {
-        true => Some(enter_slice_for_list(&api, writing.deadline).await?),
-        false => None,
+    let slice = if params.has("scores") {
+        Some(enter_slice_for_list(&api, writing.deadline).await?)
+    } else {
+        None
     };
     let rows = read_batch(&mut params)?;
     drop(slice);
@@ -291,8 +299,8 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let action = Action::Submit { board: board.as_str(), season: season.as_deref(), scores };
     let decided = writing.propose(&api, action).await?;
     let state = if wants_ranks { Box::pin(writing.read_after(&api, &decided)).await } else { None };
-    let after = state.as_ref().and_then(|it| it.board(&board));
-    let receipt = sent.receipt_or_problem(&decided, &board)?.with_season_ranks(after);
+    let board_after = state.as_ref().and_then(|state| state.board(&board));
+    let receipt = sent.receipt_or_problem(&decided, &board)?.with_season_ranks(board_after);
     Ok(decided.respond(&Told::One(receipt)))
 }
 
@@ -341,14 +349,13 @@ async fn submit_batch(
     if scores.is_empty() {
         let results =
             rows.iter().filter_map(|row| row.as_ref().err()).map(InvalidScore::to_batch_result);
-        return Ok(mark_idempotency_unrecorded(json(&Told::Several(Results {
-            results: results.collect(),
-        }))));
+        let response = json(&Told::Several(Results { results: results.collect() }));
+        return Ok(mark_idempotency_unrecorded(response));
     }
-    let beside_import = api.pacing.make_way_for_imports(scores.len(), writing.deadline).await?;
+    let permit = api.pacing.make_way_for_imports(scores.len(), writing.deadline).await?;
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
-    drop(beside_import);
+    drop(permit);
     if wants_ranks
         && let Some((state, _slice)) =
             Box::pin(writing.read_after_in_slice(api, &decided, Work::List)).await
@@ -364,13 +371,13 @@ fn batch_response(
     rows: &[Result<ParsedScore, InvalidScore>],
     decided: &WriteResult,
     board: &BoardId,
-    after: Option<Board<'_>>,
+    board_after: Option<Board<'_>>,
 ) -> Result<Response, Problem> {
     let mut outcomes = decided.per_score(board)?.iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
             let outcome = outcomes.next().unwrap_or(Err(Refusal::Unreadable));
-            sent.to_batch_result(outcome, decided.position(), board, after)
+            sent.to_batch_result(outcome, decided.position(), board, board_after)
         }
         Err(invalid) => invalid.to_batch_result(),
     });
@@ -413,12 +420,16 @@ pub(super) fn target_season(
     is_all_time_only: bool,
 ) -> Result<Option<String>, Problem> {
     match season {
-        None => Ok(is_all_time_only.then(|| ALL_TIME_ONLY.to_owned())),
+        None if is_all_time_only => Ok(Some(ALL_TIME_ONLY.to_owned())),
+        None => Ok(None),
         Some(_) if is_all_time_only => Err(Problem::client_error(
             Code::ConflictingParameters,
             "Give `season` or `all_time_only`, not both.",
         )),
-        Some(name) => validate_season_name(&name).map(|()| Some(name)),
+        Some(name) => {
+            validate_season_name(&name)?;
+            Ok(Some(name))
+        }
     }
 }
 

@@ -51,8 +51,9 @@ impl Leaderboard {
     }
 
     pub(super) fn audit_seals(&self, action: &Action<'_>, index: LogIndex, time: Timestamp) {
-        if let Some(auditor) = &self.auditor {
-            self.new_seals(action, index).for_each(|seal| auditor.sealed(self, seal, index, time));
+        let Some(auditor) = &self.auditor else { return };
+        for seal in self.new_seals(action, index) {
+            auditor.sealed(self, seal, index, time);
         }
     }
 
@@ -62,21 +63,21 @@ impl Leaderboard {
         action: &'a Action<'_>,
         index: LogIndex,
     ) -> impl Iterator<Item = NewSeal<'a>> {
-        let requested = match *action {
+        let requested_season = match *action {
             Action::ChangeSeason { season, action: SeasonAction::Seal, .. } => Some(season),
             _ => None,
         };
-        let (one, all) = match action.board() {
+        let (named_board, sealed_boards) = match action.board() {
             Some(board) => (self.boards.get(board), None),
             None => (None, Some(self.boards.sealed_by(index))),
         };
-        let boards = one.into_iter().chain(all.into_iter().flatten());
-        boards.filter(move |it| it.last_seal == index).flat_map(move |board| {
+        let boards = named_board.into_iter().chain(sealed_boards.into_iter().flatten());
+        boards.filter(move |board| board.last_seal == index).flat_map(move |board| {
             let board = board.view(&self.names);
             board.seasons_sealed_by(index).map(move |season| NewSeal {
                 board,
                 season,
-                is_automatic: requested != Some(season.name()),
+                is_automatic: requested_season != Some(season.name()),
             })
         })
     }

@@ -87,16 +87,15 @@ impl Leaderboard {
             return false;
         }
         let Some(board) = action.board() else { return true };
-        // The change itself refuses a ranking that does not exist.
-        let is_known_season = |name| {
-            self.find_ranking(board, name).ok().is_none_or(|ranking| {
-                let season = ranking.name();
-                keeps_meaning(name, ranking, now) && is_unchanged(Subject::Season { board, season })
-            })
+        let is_same_season = |name| {
+            // The change itself refuses a ranking that does not exist.
+            let Ok(ranking) = self.find_ranking(board, name) else { return true };
+            let season = ranking.name();
+            keeps_meaning(name, ranking, now) && is_unchanged(Subject::Season { board, season })
         };
         is_unchanged(Subject::AllBoards)
             && is_unchanged(Subject::Board(board))
-            && named_rankings(action).into_iter().all(is_known_season)
+            && named_rankings(action).into_iter().all(is_same_season)
     }
 
     fn check_corrected_row(
@@ -114,7 +113,9 @@ impl Leaderboard {
             // player can earn a new one. The player's tag does not notice that.
             let has_capacity = self.boards.get(board).is_some_and(|it| it.rules.capacity.is_some());
             let subtracts = matches!(row.change, RowChange::Subtract(_));
-            !(subtracts && has_capacity && matches!(condition, Condition::Unchanged(_)))
+            let relies_on_player_tag = matches!(condition, Condition::Unchanged(_));
+            let needs_row_tag = subtracts && has_capacity && relies_on_player_tag;
+            !needs_row_tag
         };
         holds.ok_or(Refusal::ConditionFailed)
     }
@@ -134,7 +135,10 @@ impl Leaderboard {
             return condition.matches_digest(Some(self.boards_digest()));
         };
         let digest = self.boards.get(name).map(BoardState::digest);
-        digest.is_none() && !action.creates_board() || condition.matches_digest(digest)
+        if digest.is_none() && !action.creates_board() {
+            return true;
+        }
+        condition.matches_digest(digest)
     }
 
     /// Whether the action replaces or removes rows, and the condition lists the digest of each.
@@ -150,15 +154,16 @@ impl Leaderboard {
         match action {
             Action::RemovePlayer { .. } => {
                 let rankings = board.rankings().map(|(season, _)| RankingOf { board, season });
-                let mut own =
+                let mut with_player =
                     rankings.filter(|it| it.scores().score_of(player).is_some()).peekable();
-                own.peek().is_some() && own.all(is_listed)
+                let has_any_row = with_player.peek().is_some();
+                has_any_row && with_player.all(is_listed)
             }
             Action::SetScore { .. }
             | Action::CorrectRows { .. }
             | Action::RemoveFromSeason { .. } => named_rankings(action).into_iter().all(|name| {
-                let ranking = RankingOf::find(board, name);
-                ranking.is_some_and(|it| keeps_meaning(name, it, by.now) && is_listed(it))
+                let Some(ranking) = RankingOf::find(board, name) else { return false };
+                keeps_meaning(name, ranking, by.now) && is_listed(ranking)
             }),
             _ => false,
         }
@@ -192,7 +197,8 @@ fn named_rankings<'a>(action: &Action<'a>) -> Vec<&'a str> {
 /// The entry first ends a season whose time is over. An alias such as `week` then means the next one.
 fn keeps_meaning(name: &str, ranking: RankingOf<'_>, now: Timestamp) -> bool {
     let Some(season) = ranking.season else { return true };
-    season.name() == name || season.until().is_none_or(|end| end > now)
+    let is_own_name = season.name() == name;
+    is_own_name || season.until().is_none_or(|end| end > now)
 }
 
 #[cfg(test)]

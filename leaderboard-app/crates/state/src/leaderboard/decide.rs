@@ -61,19 +61,21 @@ impl Leaderboard {
     #[must_use]
     pub fn recorded_response(&self, command: &[u8]) -> Option<Response> {
         // Only the refusal of a command, which is no replay, would have this position.
-        self.recall(&Logged::decode(command).ok()?, LogPosition::default()).filter(|it| it.replayed)
+        let logged = Logged::decode(command).ok()?;
+        let response = self.recall(&logged, LogPosition::default())?;
+        if response.replayed { Some(response) } else { None }
     }
 
     /// The response that the idempotency key dictates; `None` for a new request.
     fn recall(&self, logged: &Logged<'_>, position: LogPosition) -> Option<Response> {
-        let (asked, action) = (logged.asked()?, &logged.command.action);
+        let asked = logged.asked()?;
+        let action = &logged.command.action;
         let replay =
             |position, outcomes| Response { replayed: true, ..Response::new(position, outcomes) };
-        let scores = if let Action::Submit { scores, .. } = action { scores.len() } else { 0 };
-        if (scores > 0 || action.has_rows())
-            && let Some(batch) = self.keys.look_up_batch(asked)
-        {
-            let outcomes = batch.outcomes().into_iter().map(|it| action.outcome(it));
+        let score_count = if let Action::Submit { scores, .. } = action { scores.len() } else { 0 };
+        let may_be_batch = score_count > 0 || action.has_rows();
+        if may_be_batch && let Some(batch) = self.keys.look_up_batch(asked) {
+            let outcomes = batch.outcomes().into_iter().map(|stored| action.outcome(stored));
             return Some(replay(batch.position(), Outcomes::PerScore(outcomes.collect())));
         }
         let first = match self.keys.look_up(asked) {
@@ -81,10 +83,10 @@ impl Leaderboard {
             Known::ForAnother => return Some(Response::refusal(position, Refusal::KeyReused)),
             Known::Decided(first) => first,
         };
-        if scores == 0 || first.outcome.applies_to_whole_command() {
+        if score_count == 0 || first.outcome.applies_to_whole_command() {
             return Some(replay(first.position, Outcomes::Single(action.outcome(first.outcome))));
         }
-        let of_score = |number| {
+        let outcome_of_score = |number| {
             let key = derive_per_score_key(asked.key, number);
             match self.keys.look_up(Asked { key: &key, ..asked }) {
                 Known::Decided(decision) => action.outcome(decision.outcome),
@@ -92,31 +94,41 @@ impl Leaderboard {
                 Known::No | Known::ForAnother => Err(Refusal::KeyReused),
             }
         };
-        Some(replay(first.position, Outcomes::PerScore((0..scores).map(of_score).collect())))
+        let outcomes = (0..score_count).map(outcome_of_score).collect();
+        Some(replay(first.position, Outcomes::PerScore(outcomes)))
     }
 
     /// Refuses a request with an unknown key, unless it is certain to be new. That is not recorded:
     /// the sender may know that it is new, and send it again with a later index.
     fn refuse_if_expired(&self, command: &Command<'_>, position: LogPosition) -> Option<Response> {
-        let since = command.since.filter(|_| self.version.has_watermarks())?;
+        if !self.version.has_watermarks() {
+            return None;
+        }
+        let since = command.since?;
         // An index that this log had not reached is that of another cluster, and proves nothing.
-        (self.keys.may_have_dropped(since) || since.index >= position.index)
-            .then(|| Response::refusal(position, Refusal::KeyExpired))
+        if self.keys.may_have_dropped(since) || since.index >= position.index {
+            return Some(Response::refusal(position, Refusal::KeyExpired));
+        }
+        None
     }
 
     /// Decides a new request.
     fn decide(
         &mut self,
-        logged @ Logged { command, version, .. }: &Logged<'_>,
+        logged: &Logged<'_>,
         position: LogPosition,
         timestamp: Timestamp,
     ) -> Outcomes {
+        let Logged { command, version, .. } = logged;
         if let Action::SetTime { now, back } = command.action {
             let now = if back { now } else { now.max(self.time.at_log_time(timestamp)) };
             self.time.set(now, timestamp);
         }
         let by = ApplyContext::new(position.index, self.time.at_log_time(timestamp), self.version);
-        if let Some(refusal) = command.veto.or_else(|| self.refusal(logged, by)) {
+        if let Some(veto) = command.veto {
+            return Outcomes::Single(Err(veto));
+        }
+        if let Some(refusal) = self.refusal(logged, by) {
             return Outcomes::Single(Err(refusal));
         }
         let board_before = self.board_before(&command.action, by);
@@ -142,7 +154,11 @@ impl Leaderboard {
             // Snapshots of such a state have no place for it.
             ref action if action.version_needed() > self.version => Some(Refusal::Unreadable),
             Action::SetBoard { board, presence, ref rules } if presence != Presence::Absent => {
-                let board = self.boards.get(board)?.view(&self.names);
+                let Some(board) = self.boards.get(board) else {
+                    // A board that does not exist yet has no scores or seasons to protect.
+                    return None;
+                };
+                let board = board.view(&self.names);
                 // The cluster's version decides, because a node that lags may write an older one.
                 if self.version.has_overrides()
                     && !command.overrides.reinterprets_scores
@@ -150,7 +166,7 @@ impl Leaderboard {
                 {
                     return Some(Refusal::BoardNotEmpty);
                 }
-                omitted.would_harm(board, rules).then_some(Refusal::InvalidRules)
+                if omitted.would_harm(board, rules) { Some(Refusal::InvalidRules) } else { None }
             }
             Action::SetDisplayName { player, .. }
                 if self.has_locked_name(player) && !command.overrides.replaces_locked_name =>
@@ -185,7 +201,8 @@ impl Leaderboard {
         }
         if outcomes.len() > 1 && !logged.version.records_each_score() {
             let stored: Vec<_> = outcomes.iter().copied().map(to_stored).collect();
-            return self.keys.insert_batch(asked, position, &stored);
+            self.keys.insert_batch(asked, position, &stored);
+            return;
         }
         for (number, outcome) in outcomes.iter().enumerate() {
             let key = derive_per_score_key(asked.key, number);

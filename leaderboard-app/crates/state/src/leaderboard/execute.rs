@@ -26,12 +26,15 @@ const READ_AHEAD: usize = 64;
 
 /// The players whose scores are refused, or count out of sight.
 #[derive(Clone, Copy)]
-pub(super) struct Sanctions<'a>(&'a Bans, &'a HiddenPlayers);
+pub(super) struct Sanctions<'a> {
+    bans: &'a Bans,
+    hidden: &'a HiddenPlayers,
+}
 
 impl Sanctions<'_> {
     /// The context for a score of this player. Every score passes here.
     fn admit(self, player: &str, by: ApplyContext) -> Result<ApplyContext, Refusal> {
-        let Self(bans, hidden) = self;
+        let Self { bans, hidden } = self;
         if bans.contains(player) {
             return Err(Refusal::PlayerBanned);
         }
@@ -126,7 +129,8 @@ impl Leaderboard {
         }
         // Also without a row: the log has the name, be it only in this entry.
         if let Action::RemovePlayer { board: None, .. } = action {
-            (self.last_removal, self.last_erasure) = (by.index, by.index);
+            self.last_removal = by.index;
+            self.last_erasure = by.index;
             self.mark_erasure(by);
         }
     }
@@ -147,7 +151,7 @@ impl Leaderboard {
     ) -> Result<T, Refusal> {
         let written = self.boards.change(board, &mut self.names, |board, names| {
             board.roll_seasons_and_attach_history(&self.recent, names, &self.bans, by);
-            write(board, names, Sanctions(&self.bans, &self.hidden))
+            write(board, names, Sanctions { bans: &self.bans, hidden: &self.hidden })
         });
         written.unwrap_or(Err(Refusal::UnknownBoard))
     }
@@ -164,7 +168,7 @@ impl Leaderboard {
         mut write: impl FnMut(&mut BoardState, &mut Names) -> bool,
     ) -> u64 {
         let mut count = 0;
-        let also_due_by = (!by.cluster.rolls_over_in_parts()).then_some(by.now);
+        let also_due_by = if by.cluster.rolls_over_in_parts() { None } else { Some(by.now) };
         self.boards.change_affected(player, also_due_by, &mut self.names, |board, names| {
             board.roll_seasons_and_attach_history(&self.recent, names, &self.bans, by);
             count += u64::from(write(board, names));
@@ -174,7 +178,8 @@ impl Leaderboard {
 
     fn vote(&mut self, board: &str, vote: &Submission<'_>, by: ApplyContext) -> Outcome {
         let outcome = self.write_board(board, by, |board, names, sanctions| {
-            board.submit(names, vote, None, sanctions.admit(vote.player, by)?)
+            let by = sanctions.admit(vote.player, by)?;
+            board.submit(names, vote, None, by)
         });
         outcome.map(|applied| match applied {
             // A vote that lowers the score counts like any other.
@@ -193,14 +198,16 @@ impl Leaderboard {
     ) -> Result<Vec<Outcome>, Refusal> {
         self.write_board(board, by, |board, names, sanctions| {
             if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
-                let by = ApplyContext { score_time: None, ..by }; // The scores are older than their import.
+                let by = ApplyContext { score_time: None, ..by };
                 let seasons = std::mem::take(&mut board.open);
                 let outcomes = Self::submit_each((board, names, sanctions), None, scores, by);
                 board.open = seasons;
                 return Ok(outcomes);
             }
-            let open = |name| board.find_open_season(name).ok_or(Refusal::SeasonNotOpen);
-            let season = season.map(open).transpose()?;
+            let season = match season {
+                Some(name) => Some(board.find_open_season(name).ok_or(Refusal::SeasonNotOpen)?),
+                None => None,
+            };
             Ok(Self::submit_each((board, names, sanctions), season, scores, by))
         })
     }
@@ -217,13 +224,14 @@ impl Leaderboard {
             return vec![board.submit(names, score, season, by)];
         }
         let mut outcomes = Vec::with_capacity(scores.len());
-        for some in scores.chunks(READ_AHEAD) {
-            let players = board.look_up_players(names, some);
-            for (score, player) in some.iter().zip(players) {
-                let by = sanctions.admit(score.player, by);
-                outcomes.push(
-                    by.and_then(|by| board.submit_with_lookup(names, score, player, season, by)),
-                );
+        for chunk in scores.chunks(READ_AHEAD) {
+            let players = board.look_up_players(names, chunk);
+            for (score, player) in chunk.iter().zip(players) {
+                let outcome = match sanctions.admit(score.player, by) {
+                    Ok(by) => board.submit_with_lookup(names, score, player, season, by),
+                    Err(refusal) => Err(refusal),
+                };
+                outcomes.push(outcome);
             }
         }
         outcomes
@@ -237,21 +245,22 @@ impl Leaderboard {
         version: Version,
         by: ApplyContext,
     ) -> Outcome {
-        let changed = self.boards.change(name, &mut self.names, |board, names| {
+        let outcome_if_exists = self.boards.change(name, &mut self.names, |board, names| {
             if presence == Presence::Absent {
                 return Err(Refusal::BoardExists);
             }
             let rows_before = board.row_count();
             let mut change = |board: &mut BoardState| board.change_rules(names, rules, version, by);
-            let changed = match version.extends_boards() {
-                true => board.track_season_changes(by, change),
-                false => change(board).map(drop),
+            let changed = if version.extends_boards() {
+                board.track_season_changes(by, change)
+            } else {
+                change(board).map(drop)
             };
             board.remove_banned(names, &self.bans, by);
             self.collector.on_rows_dropped(rows_before.saturating_sub(board.row_count()));
             changed.map(|()| Applied::BoardChanged)
         });
-        if let Some(outcome) = changed {
+        if let Some(outcome) = outcome_if_exists {
             return outcome;
         }
         if presence == Presence::Present {
@@ -292,9 +301,11 @@ impl Leaderboard {
         let dropped = self.write_board(board, by, |board, names, sanctions| {
             let rows_before = board.row_count();
             board.track_season_changes(by, |board| {
-                board.change_season(season, action, by).map(|()| Vec::new())
+                board.change_season(season, action, by)?;
+                let seasons_with_moved_scores = Vec::new();
+                Ok(seasons_with_moved_scores)
             })?;
-            board.remove_banned(names, sanctions.0, by);
+            board.remove_banned(names, sanctions.bans, by);
             Ok(rows_before.saturating_sub(board.row_count()))
         })?;
         self.collector.on_rows_dropped(dropped);
@@ -332,8 +343,8 @@ impl Leaderboard {
     }
 
     fn compare(&mut self, before: Option<Mark>, by: ApplyContext) -> Outcome {
-        let now = Mark { index: by.index, digest: self.digest() };
-        self.agreement.compare(before, now);
+        let own = Mark { index: by.index, digest: self.digest() };
+        self.agreement.compare(before, own);
         Ok(Applied::Done)
     }
 
@@ -359,10 +370,11 @@ impl Leaderboard {
     ) -> Outcome {
         self.write_board(board, by, |board, names, sanctions| {
             let by = sanctions.admit(score.player, by)?;
-            if !keeps_metadata {
-                return board.set_score(names, season, score, by);
+            if keeps_metadata {
+                board.set_score_keeping_metadata(names, season, score, by)
+            } else {
+                board.set_score(names, season, score, by)
             }
-            board.set_score_keeping_metadata(names, season, score, by)
         })
     }
 
@@ -377,7 +389,8 @@ impl Leaderboard {
             // A missing or sealed ranking refuses the whole list.
             board.unsealed_ranking_mut(season)?;
             let overwrite_row = |row: &Replacement<'_>| {
-                board.overwrite_row(names, season, row, sanctions.admit(row.score.player, by)?)
+                let by = sanctions.admit(row.score.player, by)?;
+                board.overwrite_row(names, season, row, by)
             };
             Ok(rows.iter().map(overwrite_row).collect())
         });
@@ -398,44 +411,52 @@ impl Leaderboard {
             return Err(Refusal::UnknownBoard);
         }
         let number = self.names.number_of(player);
-        let was_hidden = board.is_none() && self.hidden.remove(player).is_some();
-        // A node that lags may write an older version than the cluster has.
-        let erases_reason = board.is_none() && version.max(by.cluster).erases_ban_reasons();
-        let had_reason = erases_reason && self.bans.clear_reason(player);
-        let erase = |board: &mut BoardState, names: &mut Names| {
-            number.is_some_and(|number| board.erase_player(names, (number, player), by))
+        let mut was_hidden = false;
+        let mut had_ban_reason = false;
+        let is_erasure = board.is_none();
+        if is_erasure {
+            was_hidden = self.hidden.remove(player).is_some();
+            // A node that lags may write an older version than the cluster has.
+            if version.max(by.cluster).erases_ban_reasons() {
+                had_ban_reason = self.bans.clear_reason(player);
+            }
+        }
+        let remove_rows = |board: &mut BoardState, names: &mut Names| match number {
+            Some(number) => board.erase_player(names, (number, player), by),
+            None => false,
         };
-        let boards = match board {
-            None => self.write_boards_of(number, by, erase),
+        let board_count = match board {
+            None => self.write_boards_of(number, by, remove_rows),
             Some(name) if self.boards.get(name).is_some_and(|it| it.is_affected(number, by)) => {
-                self.write_board(name, by, |board, names, _| Ok(erase(board, names).into()))?
+                let had_rows =
+                    self.write_board(name, by, |board, names, _| Ok(remove_rows(board, names)))?;
+                u64::from(had_rows)
             }
             Some(_) => 0,
         };
-        match boards {
-            0 if !was_hidden && !had_reason => Err(Refusal::UnknownPlayer),
-            boards => Ok(Applied::PlayerRemoved(boards)),
+        if board_count == 0 && !was_hidden && !had_ban_reason {
+            return Err(Refusal::UnknownPlayer);
         }
+        Ok(Applied::PlayerRemoved(board_count))
     }
 
     fn rename_player(&mut self, player: &str, to: &str, by: ApplyContext) -> Outcome {
         let from = self.names.number_of(player).ok_or(Refusal::UnknownPlayer)?;
-        let boards = self.boards.of_player(Some(from)).count() as u64;
-        if boards == 0 {
+        let board_count = self.boards.of_player(Some(from)).count() as u64;
+        if board_count == 0 {
             return Err(Refusal::UnknownPlayer);
         }
         if player == to {
-            return Ok(Applied::PlayerRenamed(boards));
+            return Ok(Applied::PlayerRenamed(board_count));
         }
-        let taken = self.names.number_of(to);
-        if self.bans.contains(to)
+        let is_taken = self.bans.contains(to)
             || self.hidden.contains(to)
-            || taken.is_some_and(|taken| self.boards.has_player(taken))
-        {
+            || self.names.number_of(to).is_some_and(|number| self.boards.has_player(number));
+        if is_taken {
             return Err(Refusal::NameTaken);
         }
         self.move_player(player, to, by);
-        Ok(Applied::PlayerRenamed(boards))
+        Ok(Applied::PlayerRenamed(board_count))
     }
 
     /// Gives a player's rows, and what hides them, to an id that has none.
@@ -456,20 +477,21 @@ impl Leaderboard {
     }
 
     fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {
-        let is_new = self.digest() == Self { version: self.version, ..Self::default() }.digest();
+        let is_new_cluster =
+            self.digest() == Self { version: self.version, ..Self::default() }.digest();
         if !self.version.has_watermarks() {
             // A new cluster has dropped no key, and its first requests may be under way.
-            self.raised_at = if is_new { LogIndex(0) } else { by.index };
+            self.raised_at = if is_new_cluster { LogIndex(0) } else { by.index };
             self.keys.derive_history(self.raised_at);
         }
-        let may_have_unmarked_erasures = !is_new && !self.version.marks_erasures();
+        let may_have_unmarked_erasures = !is_new_cluster && !self.version.marks_erasures();
         if version.has_player_tags() && !self.version.has_player_tags() {
             self.staff_changes = StaffChanges::beginning_after(by.index);
             self.revisions = Revisions::default();
         }
         self.version = self.version.max(version);
         // The board `default` exists before any version does. Until a cluster has data, it is a new board.
-        if is_new && self.version.keeps_named_seasons_apart() {
+        if is_new_cluster && self.version.keeps_named_seasons_apart() {
             let kept = Rules::of_new_board(self.version).named_seasons_kept;
             self.boards.change(BoardId::default().as_str(), &mut self.names, |board, _| {
                 board.rules.named_seasons_kept = kept;

@@ -18,26 +18,32 @@ impl Leaderboard {
         keeps_scores: bool,
         by: ApplyContext,
     ) -> Outcome {
-        let time = Some(by.now).filter(|now| by.cluster.records_undos_and_bans() && now.0 > 0);
-        let earlier = self.bans.get(player).filter(|_| by.cluster.has_omissions());
-        let reason = reason.map(Into::into).or_else(|| earlier?.reason.clone());
-        if !self.bans.insert(player, Ban { keeps_scores, reason, time }) {
+        let has_time = by.cluster.records_undos_and_bans() && by.now.0 > 0;
+        let time = if has_time { Some(by.now) } else { None };
+        let reason = match (reason, self.bans.get(player)) {
+            (Some(reason), _) => Some(reason.into()),
+            (None, Some(earlier)) if by.cluster.has_omissions() => earlier.reason.clone(),
+            (None, _) => None,
+        };
+        let has_room = self.bans.insert(player, Ban { keeps_scores, reason, time });
+        if !has_room {
             return Err(Refusal::TooManyBans);
         }
         let number = self.names.number_of(player);
-        let boards = self.write_boards_of(number, by, |board, names| {
+        let board_count = self.write_boards_of(number, by, |board, names| {
             board.ban(names, (number, player), keeps_scores, by)
         });
-        Ok(Applied::Banned(boards))
+        Ok(Applied::Banned(board_count))
     }
 
     pub(super) fn unban(&mut self, player: &str, by: ApplyContext) -> Outcome {
-        if self.bans.remove(player).is_none() {
+        let lifted = self.bans.remove(player).is_some();
+        if !lifted {
             return Err(Refusal::NotBanned);
         }
         self.last_removal = by.index;
         if by.cluster.has_moderation() {
-            self.change_hiding(player, Rankings::All, by, |it| it.ban = false);
+            self.change_hiding(player, Rankings::All, by, |hidden_by| hidden_by.ban = false);
         }
         Ok(Applied::Unbanned)
     }
@@ -49,15 +55,19 @@ impl Leaderboard {
         reason: Option<&str>,
         by: ApplyContext,
     ) -> Outcome {
-        match reason {
-            Some(reason)
-                if self.hidden.insert(player, Hiding { reason: reason.into(), time: by.now }) => {}
-            Some(_) => return Err(Refusal::TooManyHidden),
-            None => drop(self.hidden.remove(player)),
+        if let Some(reason) = reason {
+            let hiding = Hiding { reason: reason.into(), time: by.now };
+            let has_room = self.hidden.insert(player, hiding);
+            if !has_room {
+                return Err(Refusal::TooManyHidden);
+            }
+        } else {
+            self.hidden.remove(player);
         }
-        Ok(Applied::HidingChanged(
-            self.change_hiding(player, Rankings::All, by, |it| it.player = reason.is_some()),
-        ))
+        let board_count = self.change_hiding(player, Rankings::All, by, |hidden_by| {
+            hidden_by.player = reason.is_some();
+        });
+        Ok(Applied::HidingChanged(board_count))
     }
 
     /// Hides rows of a player or, without a reason, shows them again.
@@ -68,30 +78,36 @@ impl Leaderboard {
         reason: Option<&str>,
         by: ApplyContext,
     ) -> Outcome {
-        // Otherwise an open ranking would show a banned player.
-        let lifts_ban = reason.is_none() && !self.bans.keeps_scores_of(player);
-        let time = by.score_time.unwrap_or(by.now); // `now` stands still for a board from the past.
-        let mut rows = 0;
+        let hides = reason.is_some();
+        let overrules_ban = !hides && !self.bans.keeps_scores_of(player);
+        let time = by.score_time.unwrap_or(by.now);
+        let mut changed_rows = 0;
         self.write_board(board, by, |board, names, _| {
             let rankings = match season {
                 None => Rankings::All,
                 Some(ALL_TIME_ONLY) => Rankings::AllTime,
                 Some(season) => {
-                    board.unsealed_season_mut(season).map(|_| Rankings::Season(season))?
+                    board.unsealed_season_mut(season)?;
+                    Rankings::Season(season)
                 }
             };
-            board.change_hiding(names, (names.number_of(player), player), rankings, by, |it| {
-                rows += u64::from(reason.is_some() || it.score.is_some() || it.ban && lifts_ban);
-                it.ban &= !lifts_ban;
+            let number = names.number_of(player);
+            board.change_hiding(names, (number, player), rankings, by, |hidden_by| {
+                if hides || hidden_by.score.is_some() || (hidden_by.ban && overrules_ban) {
+                    changed_rows += 1;
+                }
+                if overrules_ban {
+                    hidden_by.ban = false;
+                }
                 // Each row owns its reason, as it does after a snapshot is loaded.
-                it.score = reason.map(|reason| Hiding { reason: reason.into(), time });
+                hidden_by.score = reason.map(|reason| Hiding { reason: reason.into(), time });
             });
             Ok(())
         })?;
-        match (rows, reason) {
-            (0, Some(_)) => Err(Refusal::UnknownPlayer),
-            (0, None) => Err(Refusal::NotHidden),
-            _ => Ok(Applied::HidingChanged(rows)),
+        match changed_rows {
+            0 if hides => Err(Refusal::UnknownPlayer),
+            0 => Err(Refusal::NotHidden),
+            _ => Ok(Applied::HidingChanged(changed_rows)),
         }
     }
 
@@ -117,7 +133,8 @@ impl Leaderboard {
             if !self.names.number_of(player).is_some_and(|number| self.boards.has_player(number)) {
                 return Err(Refusal::UnknownPlayer);
             }
-            Ok(self.name_player(player, Some(name), false, by))
+            let locks = false;
+            Ok(self.name_player(player, Some(name), locks, by))
         };
         Outcomes::of_rows(names.iter().map(set_name).collect())
     }
@@ -129,9 +146,9 @@ impl Leaderboard {
         rows: &[RowCorrection<'_>],
         by: ApplyContext,
     ) -> Outcomes {
-        let outcomes = match self
-            .write_board(board, by, |it, names, _| it.correct_rows(names, player, rows, by))
-        {
+        let corrected = self
+            .write_board(board, by, |board, names, _| board.correct_rows(names, player, rows, by));
+        let outcomes = match corrected {
             Ok(outcomes) => outcomes,
             Err(refusal) => return Outcomes::Single(Err(refusal)),
         };
@@ -153,9 +170,9 @@ impl Leaderboard {
         let number = self.names.number_of(player);
         self.write_boards_of(number, by, |board, names| {
             let mut has_row = false;
-            board.change_hiding(names, (number, player), rankings, by, |it| {
+            board.change_hiding(names, (number, player), rankings, by, |hidden_by| {
                 has_row = true;
-                change(it);
+                change(hidden_by);
             });
             has_row
         })

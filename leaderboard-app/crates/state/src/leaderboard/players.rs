@@ -103,8 +103,11 @@ impl Leaderboard {
     /// The players with this id, or with a display name that begins so.
     pub fn find_players<'a>(&'a self, text: &'a str) -> Matches<'a> {
         // Whether an id is interned says nothing about its player.
-        let other = |player| Some(self.names.name_store().get(player)).filter(|id| *id != text);
-        let mut matches = self.names.search(text, other);
+        let id_if_other = |number| {
+            let id = self.names.name_store().get(number);
+            if id == text { None } else { Some(id) }
+        };
+        let mut matches = self.names.search(text, id_if_other);
         if self.knows_player(text) {
             matches.players.insert(0, text);
         }
@@ -139,40 +142,46 @@ impl Leaderboard {
                 }
             }
             (Action::RenamePlayer { player, to }, _) if is_ok && player != to => {
-                // The new id keeps a name that it has, unless that would undo a moderator's choice.
-                let own_name = self.names.display_name(player);
-                let name = if self.has_locked_name(player) && !self.has_locked_name(to) {
-                    own_name
-                } else {
-                    self.names.display_name(to).or(own_name)
-                };
-                let Some(DisplayName { text, source }) = name else { return };
-                let text = text.to_owned();
-                self.set_display_name(to, Some(DisplayName { text: &text, source }), by);
-                self.set_display_name(player, None, by);
+                self.move_display_name(player, to, by);
             }
             (Action::Vote { .. } | Action::Submit { .. }, Some(text))
                 if is_ok && by.cluster.has_moderation() =>
             {
                 let player = command.action.scores()[0].player;
-                // A player who does not get on a full board leaves nothing in the state.
-                let board = command.action.board().and_then(|board| self.boards.get(board));
-                let is_on_board = || {
-                    board
-                        .zip(self.names.number_of(player))
-                        .is_some_and(|(board, it)| board.has_player(it))
-                };
-                let source = NameSource::Claim;
-                if self
-                    .names
-                    .display_name(player)
-                    .map_or_else(is_on_board, |it| it.source == source)
-                {
-                    self.set_display_name(player, Some(DisplayName { text, source }), by);
+                if self.takes_claimed_name(player, command.action.board()) {
+                    let name = DisplayName { text, source: NameSource::Claim };
+                    self.set_display_name(player, Some(name), by);
                 }
             }
             _ => {}
         }
+    }
+
+    /// Lets the display name follow the rename of `player` to the id `to`.
+    fn move_display_name(&mut self, player: &str, to: &str, by: ApplyContext) {
+        // If the new id has a display name, that name stays. But a name that a moderator has locked
+        // wins over a name that is not locked.
+        let name_of_old_id = self.names.display_name(player);
+        let name = if self.has_locked_name(player) && !self.has_locked_name(to) {
+            name_of_old_id
+        } else {
+            self.names.display_name(to).or(name_of_old_id)
+        };
+        let Some(DisplayName { text, source }) = name else { return };
+        let text = text.to_owned();
+        self.set_display_name(to, Some(DisplayName { text: &text, source }), by);
+        self.set_display_name(player, None, by);
+    }
+
+    /// Whether the player gets the display name from the token that has submitted to `board`.
+    fn takes_claimed_name(&self, player: &str, board: Option<&str>) -> bool {
+        if let Some(current) = self.names.display_name(player) {
+            // An old token must not bring back a name that a request has changed.
+            return current.source == NameSource::Claim;
+        }
+        // A player who does not get on a full board must leave nothing in the state.
+        let Some(board) = board.and_then(|name| self.boards.get(name)) else { return false };
+        self.names.number_of(player).is_some_and(|number| board.has_player(number))
     }
 
     /// Returns whether that is a change.
@@ -182,7 +191,8 @@ impl Leaderboard {
         name: Option<DisplayName<'_>>,
         by: ApplyContext,
     ) -> bool {
-        if !self.names.set_display_name(player, name) {
+        let has_changed = self.names.set_display_name(player, name);
+        if !has_changed {
             return false;
         }
         self.last_display_name = by.index;

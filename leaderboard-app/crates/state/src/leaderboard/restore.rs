@@ -104,7 +104,8 @@ impl Leaderboard {
         if number < staging.parts {
             return Ok(Applied::Done);
         }
-        if staging.add_part(name, bytes, &mut self.names, by.cluster).is_err() {
+        let added = staging.add_part(name, bytes, &mut self.names, by.cluster);
+        if added.is_err() {
             // The board may have some rows of the part already.
             self.drop_staging(name, by);
             return Err(Refusal::InvalidPart);
@@ -206,38 +207,25 @@ impl Leaderboard {
         let mut ended = Vec::new();
         for (name, staging) in &mut self.stagings {
             let live = self.boards.get(name);
-            let goes_on = match staging.terms {
-                // As any correction, it is meant for the live board as its author has read it.
-                _ if let Action::CorrectRows { board, .. } | Action::Overwrite { board, .. } =
-                    *action =>
-                {
-                    board != name.as_str() || outcomes.as_slice().iter().all(Result::is_err)
-                }
-                // A backlog runs by the rules of version 6, which would refuse the whole change.
-                _ if by.cluster.switches_ranking()
-                    && outcomes.as_slice() == [Ok(Applied::BoardChanged)]
-                    && may_switch_ranking(action, name, staging) =>
-                {
-                    false
-                }
-                // Only a change that has counted could reach the backlog.
-                _ if by.cluster.has_overrides()
-                    && outcomes.as_slice() == [Ok(Applied::BoardChanged)]
-                    && needs_version_11(action, name, staging) =>
-                {
-                    false
-                }
+            let goes_on = if let Action::CorrectRows { board, .. }
+            | Action::Overwrite { board, .. } = *action
+            {
+                // A correction is meant for the live board, as its author has read it.
+                let has_changed_live_board =
+                    board == name.as_str() && outcomes.as_slice().iter().any(Result::is_ok);
+                !has_changed_live_board
+            } else if is_beyond_backlog(action, outcomes, name, staging, by) {
+                false
+            } else if let Action::RollOverBoards { boards } = action
+                && !boards.contains(&name.as_str())
+            {
                 // Most parts of a midnight are about other boards, and must not fill the backlog.
-                _ if let Action::RollOverBoards { boards } = action
-                    && !boards.contains(&name.as_str()) =>
-                {
-                    true
-                }
-                Some(_) => v7::defer(name, staging, live, deferred, outcomes, by),
-                None => {
-                    let entry = (&deferred.action, outcomes);
-                    legacy::defer((name, staging), sanctions, live, entry, by)
-                }
+                true
+            } else if staging.terms.is_some() {
+                v7::defer(name, staging, live, deferred, outcomes, by)
+            } else {
+                let entry = (&deferred.action, outcomes);
+                legacy::defer((name, staging), sanctions, live, entry, by)
             };
             // The restore counts as of its first step, so it must not take back a later deletion.
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]
@@ -250,6 +238,27 @@ impl Leaderboard {
             self.drop_staging(name.as_str(), by);
         }
     }
+}
+
+/// Whether the action has changed the rules of the board `name` in a way that a backlog cannot
+/// repeat on the staged board.
+fn is_beyond_backlog(
+    action: &Action<'_>,
+    outcomes: &Outcomes,
+    name: &BoardId,
+    staging: &Staging,
+    by: ApplyContext,
+) -> bool {
+    // A refused change never reaches the backlog.
+    if outcomes.as_slice() != [Ok(Applied::BoardChanged)] {
+        return false;
+    }
+    // A backlog runs by the rules of version 6, which would refuse a switch of the ranking, and
+    // with it the whole change.
+    if by.cluster.switches_ranking() && may_switch_ranking(action, name, staging) {
+        return true;
+    }
+    by.cluster.has_overrides() && needs_version_11(action, name, staging)
 }
 
 /// Whether the action names the counterpart of the staged board's ranking, which may not be known yet.

@@ -44,7 +44,8 @@ impl Leaderboard {
     ) {
         let action = &command.action;
         if !by.cluster.has_player_tags() {
-            return self.note_revisions(action, outcomes.as_slice()[0], by);
+            self.note_revisions(action, outcomes.as_slice()[0], by);
+            return;
         }
         // An erasure is final even if it finds no score.
         let is_erasure = matches!(action, Action::RemovePlayer { board: None, .. });
@@ -68,7 +69,7 @@ impl Leaderboard {
                 self.note_staff_change(Subject::Board(board), by);
             }
             Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } => {
-                self.note_cut(board, before, by);
+                self.note_rules_or_season_change(board, before, by);
             }
             // These can begin a day of any board a second time, under the same name.
             Action::SetTime { back: true, .. } | Action::RenewZone { .. } => {
@@ -83,27 +84,35 @@ impl Leaderboard {
     }
 
     /// Notes a change of rules or seasons after which a row may not be the one that a moderator saw.
-    fn note_cut(&mut self, name: &str, before: Option<BoardBefore>, by: ApplyContext) {
+    fn note_rules_or_season_change(
+        &mut self,
+        name: &str,
+        before: Option<BoardBefore>,
+        by: ApplyContext,
+    ) {
         let Some(board) = self.boards.get(name) else { return };
         let effects = board.season_changes_at(by.index);
-        let mut is_cut = effects.is_some_and(|effects| !effects.dropped.is_empty());
-        let mut begun = Vec::new();
+        let has_dropped_rows = effects.is_some_and(|effects| !effects.dropped.is_empty());
+        let mut rules_affect_rows = false;
+        let mut new_seasons = Vec::new();
         if let Some(BoardBefore { rules, lasting_seasons }) = before {
             // While it had a capacity, submissions may have dropped rows. From now on, a subtraction
             // no longer needs the row's tag, which would notice that.
-            is_cut |= rules.capacity.is_some() && board.rules.capacity.is_none();
+            let loses_capacity = rules.capacity.is_some() && board.rules.capacity.is_none();
             // The same number now means another score.
-            is_cut |= rules.decimals != board.rules.decimals;
+            let changes_unit = rules.decimals != board.rules.decimals;
             // A new calendar can move rows into another day.
-            is_cut |= !rules.has_same_calendar(&board.rules);
-            begun.extend(board.open.iter().map(|season| Arc::clone(&season.name)));
-            begun.retain(|season| !lasting_seasons.contains(season));
+            let changes_calendar = !rules.has_same_calendar(&board.rules);
+            rules_affect_rows = loses_capacity || changes_unit || changes_calendar;
+
+            new_seasons.extend(board.open.iter().map(|season| Arc::clone(&season.name)));
+            new_seasons.retain(|season| !lasting_seasons.contains(season));
         }
 
-        if is_cut {
+        if has_dropped_rows || rules_affect_rows {
             self.note_staff_change(Subject::Board(name), by);
         }
-        for season in &begun {
+        for season in &new_seasons {
             self.note_staff_change(Subject::Season { board: name, season }, by);
         }
     }

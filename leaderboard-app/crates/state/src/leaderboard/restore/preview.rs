@@ -108,18 +108,25 @@ impl Rerun {
         let live = first.boards.get(&self.id);
         let counted =
             counted_part(&self.id, self.merges, live, &command.action, &response.outcomes);
-        let Some(action) = counted.filter(|action| self.should_follow(action, response)) else {
-            self.skip(first, entry);
-            return Vec::new();
+        let action = match counted {
+            Some(action) if self.should_follow(&action, response) => action,
+            _ => {
+                self.skip(first, entry);
+                return Vec::new();
+            }
         };
-        let reinterpreted = self
-            .gets_other_unit(first, &action, command.overrides)
-            .then(|| Conflict::of_action(Harm::Reinterpreted, &action));
+        let reinterpreted = if self.gets_other_unit(first, &action, command.overrides) {
+            Some(Conflict::of_action(Harm::Reinterpreted, &action))
+        } else {
+            None
+        };
         if let Action::CorrectRows { player, rows, .. } = &action {
-            let parts = rows.iter().zip(response.outcomes.as_slice());
-            let conflicts =
-                parts.filter_map(|(row, it)| self.follow_row(player, row, *it, *version, by));
-            let conflicts = conflicts.chain(reinterpreted).collect();
+            let mut conflicts = Vec::new();
+            for (row, &first_outcome) in rows.iter().zip(response.outcomes.as_slice()) {
+                let conflict = self.follow_row(player, row, first_outcome, *version, by);
+                conflicts.extend(conflict);
+            }
+            conflicts.extend(reinterpreted);
             self.pass_time(first, entry);
             return conflicts;
         }
@@ -163,7 +170,7 @@ impl Rerun {
         if board != self.id.as_str() || !self.should_follow(overwrite, response) {
             return conflicts;
         }
-        let season = Some(season).filter(|name| *name != ALL_TIME_ONLY);
+        let season = season_unless_all_time(season);
         for (row, &first_outcome) in rows.iter().zip(response.outcomes.as_slice()) {
             if first_outcome.is_err() {
                 continue;
@@ -188,21 +195,21 @@ impl Rerun {
         &mut self,
         player: &str,
         row: &RowCorrection<'_>,
-        first: Outcome,
+        first_outcome: Outcome,
         version: Version,
         by: ApplyContext,
     ) -> Option<Conflict> {
-        let Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) = first else {
+        let Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) = first_outcome else {
             return None;
         };
-        let wanted = (row.change != RowChange::Remove).then_some(receipt.score);
-        let (id, season) = (self.id.clone(), Some(row.season).filter(|it| *it != ALL_TIME_ONLY));
-        let mut rankings = self.board().into_iter().flat_map(Board::rankings);
-        let scores = rankings.find(|it| it.0.map(Season::name) == season);
-        let found = scores.and_then(|it| it.1.score_of(player));
-        drop(rankings);
+        let false_score = receipt.previous;
+        let wanted = if row.change == RowChange::Remove { None } else { Some(receipt.score) };
+        let id = self.id.clone();
+        let season = season_unless_all_time(row.season);
+        let found = self.score_in_second_run(season, player);
         // Only removals reach a board of the past, and there another score is not the false one.
-        if !self.merges && (wanted.is_some() || found != receipt.previous) {
+        let removes_false_score = wanted.is_none() && found == false_score;
+        if !self.merges && !removes_false_score {
             return None;
         }
         let board = id.as_str();
@@ -213,21 +220,24 @@ impl Rerun {
                 Action::SetScore { board, season, score, keeps_metadata: false }
             }
             (Some(found), _) => {
-                let difference = wanted.and_then(|wanted| Score::new(found.get() - wanted.get()));
-                let change = match (row.change, difference) {
-                    // Only a subtraction keeps the metadata.
-                    (RowChange::Subtract(_), Some(points)) => RowChange::Subtract(points),
-                    _ => wanted.map_or(RowChange::Remove, RowChange::Replace),
-                };
+                let change = change_to_reach(wanted, found, row.change);
                 Action::CorrectRows { board, player, rows: vec![RowCorrection { change, ..*row }] }
             }
         };
-        let harm = match self.redo(&action, version, by).0 {
+        let (outcome, _) = self.redo(&action, version, by);
+        let harm = match outcome {
             Err(_) => Harm::Refused,
-            Ok(_) if found != receipt.previous && found != wanted => Harm::Corrected,
+            Ok(_) if found != false_score && found != wanted => Harm::Corrected,
             Ok(_) => return None,
         };
         Some(Conflict::new(harm, Some(player), season))
+    }
+
+    /// The player's score in the season with this name, or in the ranking of all time.
+    fn score_in_second_run(&self, season: Option<&str>, player: &str) -> Option<Score> {
+        let mut rankings = self.board()?.rankings();
+        let (_, scores) = rankings.find(|(other, _)| other.map(Season::name) == season)?;
+        scores.score_of(player)
     }
 
     /// Whether following this action would give scores a unit that nobody has chosen for them.
@@ -299,6 +309,22 @@ impl Rerun {
     }
 }
 
+/// The season that a row of a command names; `None` for the ranking of all time.
+fn season_unless_all_time(name: &str) -> Option<&str> {
+    if name == ALL_TIME_ONLY { None } else { Some(name) }
+}
+
+/// The change that takes a row from the score `found` to the score `wanted`, or removes the row if
+/// no score is wanted. `original` is the change of the first run.
+fn change_to_reach(wanted: Option<Score>, found: Score, original: RowChange) -> RowChange {
+    let Some(wanted) = wanted else { return RowChange::Remove };
+    match (original, Score::new(found.get() - wanted.get())) {
+        // A subtraction stays a subtraction, because no other change keeps the row's metadata.
+        (RowChange::Subtract(_), Some(difference)) => RowChange::Subtract(difference),
+        _ => RowChange::Replace(wanted),
+    }
+}
+
 /// Gives each sealed season the seal of `live`, if the ranks and scores are the same. A seal's digest
 /// also covers the number of changes, so an undo would otherwise change the seal of an unchanged result.
 fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u64) {
@@ -306,16 +332,19 @@ fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u
         season.scores().rows_at(0).map(|row| (row.rank, row.name(), row.place.score.get()))
     }
     for own in board.ended.iter_mut().filter(|it| it.seal.is_some()) {
-        if let Some(other) = live.season(&own.name).filter(|it| own.has_name(it.name()))
-            && other.seal().is_some_and(|it| it.index.0 <= through)
-            && (own.seal, own.standings.ranking()) != (other.seal(), other.scores().ranking())
-        {
-            // The undo of a switch of the ranking does not reach what was sealed since.
-            let mut kept = SeasonState { seal: other.seal(), ..SeasonState::clone(own) };
-            kept.standings.switch_ranking(other.scores().ranking());
-            if ranks(other).eq(ranks(Season::new(&kept, names))) {
-                *own = EndedSeason::new(kept);
-            }
+        let Some(other) = live.season(&own.name) else { continue };
+        let is_same_season = own.has_name(other.name());
+        let is_sealed_in_time = other.seal().is_some_and(|seal| seal.index.0 <= through);
+        let is_alike =
+            own.seal == other.seal() && own.standings.ranking() == other.scores().ranking();
+        if !is_same_season || !is_sealed_in_time || is_alike {
+            continue;
+        }
+        // The undo of a switch of the ranking does not reach what was sealed since.
+        let mut kept = SeasonState { seal: other.seal(), ..SeasonState::clone(own) };
+        kept.standings.switch_ranking(other.scores().ranking());
+        if ranks(other).eq(ranks(Season::new(&kept, names))) {
+            *own = EndedSeason::new(kept);
         }
     }
 }
@@ -380,7 +409,9 @@ impl Settled<'_> {
         self.impose(&Bans::default(), bans, hidden, by);
         self.board.match_hidden_players(self.names, hidden, by, |player, hidden_by| {
             let was_hidden = hidden_by.any();
-            hidden_by.ban &= bans.contains(player);
+            if !bans.contains(player) {
+                hidden_by.ban = false;
+            }
             if was_hidden && !hidden_by.any() {
                 self.conflicts.push(Conflict::new(Harm::Shown, Some(player), None));
             }
