@@ -3,6 +3,18 @@
 //!
 //! It is pure: no clock, no I/O, no random numbers, no order that differs between nodes. The time
 //! is the leader's, from the entry.
+//!
+//! A *board* has a ranking of all time, and a ranking for each of its *seasons*, such as a day or a
+//! week. A *rollover* ends the seasons whose time is over, and begins the next ones. An ended
+//! season can be *sealed*, which makes its ranks final. To *erase* a person is to remove a player
+//! from all boards.
+//!
+//! Each command is written in a *version of commands*, and keeps the meaning of that version. The
+//! cluster has a version too, which an entry in the log raises. Some parts of the state exist only
+//! from a certain version on.
+//!
+//! This file has the state and its getters. An entry goes from [`Leaderboard::apply_entry`] to
+//! `decide.rs`, which decides whether its action runs, and then to `execute.rs`.
 
 use std::io;
 use std::ops::Bound;
@@ -45,30 +57,38 @@ mod players;
 pub mod restore;
 mod staff;
 
-/// So many boards take a few milliseconds to end their days.
+/// The most boards that one entry rolls over. So many take a few milliseconds.
 const ROLLOVER_BOARDS_MAX: usize = 200;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]
 pub struct Leaderboard {
+    /// The table of players' names. Rankings refer to a player by a number from this table.
     names: Names,
+    /// Frees the names that are no longer in use.
     collector: NameCollector,
     boards: Boards,
+    /// The boards that are being restored from a backup. No reader sees them yet.
     pub(crate) stagings: Stagings,
     keys: IdempotencyTable,
+    /// The time of the boards. It is the time of the log, unless an operator has set it back.
     time: BoardTime,
     bans: Bans,
+    /// The players whose scores count, but are not shown.
     pub(crate) hidden: HiddenPlayers,
     /// The version of commands that the cluster writes. It only rises.
     version: Version,
-    /// The entry that raised it to 6; 0 if the state was still the initial one.
+    /// The entry that raised the version to 6 or beyond; 0 if the state was still the initial one.
     raised_at: LogIndex,
-    /// The default before version 9.
+    /// The last entry that may have erased a person. Before version 9 it keeps its default.
     pub(crate) erasure_mark: ErasureMark,
-    /// Empty except in version 10.
+    /// When staff last changed each player, for conditional commands. Empty except in version 10.
     pub(crate) revisions: Revisions,
-    /// Empty before version 11.
+    /// The successor of `revisions`. Empty before version 11.
     pub(crate) staff_changes: StaffChanges,
+
+    // The remaining fields belong to this node. They are in no snapshot and in no digest.
+    /// The result of comparing this node's digest with the leader's.
     agreement: Agreement,
     /// The latest changes, for clients that follow a board and reconnect.
     recent: Arc<RecentChanges>,
@@ -76,13 +96,14 @@ pub struct Leaderboard {
     latest: Timestamp,
     /// How many snapshots this node has restored since it started.
     restores: u64,
-    /// The last entry that this node has applied since then which removed a player's name.
+    /// The last entry that removed a player's name. This field and the next three cover only the
+    /// entries that this node has applied since it restored a snapshot.
     last_removal: LogIndex,
-    /// The last such entry that erased a person.
+    /// The last entry that erased a person.
     last_erasure: LogIndex,
-    /// The last such entry that was refused, at least in part, or was the copy of an earlier request.
+    /// The last entry that was refused, at least in part, or was the copy of an earlier request.
     last_without_effect: LogIndex,
-    /// The last such entry that changed a display name.
+    /// The last entry that changed a display name.
     last_display_name: LogIndex,
     auditor: Option<Arc<dyn audit::Auditor>>,
     /// The most memory that a state from a snapshot may take on this node.
@@ -113,7 +134,8 @@ impl Leaderboard {
     }
 
     /// The same state in the newest version of commands, as a new cluster has it after its first
-    /// entry. For a state that runs without a node, which would raise the version.
+    /// entry. Use this for a state that runs without a node, because it is the node that raises the
+    /// version.
     #[must_use]
     pub fn in_newest_version(mut self) -> Self {
         let raise = Command::from(Action::RaiseVersion).encode(Version::NEWEST);
@@ -170,7 +192,8 @@ impl Leaderboard {
         self.version
     }
 
-    /// Whether the cluster had reached version 6 of commands at this entry, which must be applied.
+    /// Whether the cluster had reached version 6 of commands before the entry at `index`. This
+    /// state must have applied that entry.
     #[must_use]
     pub fn was_raised_before(&self, index: LogIndex) -> bool {
         self.version > Version::BASE && self.raised_at < index
@@ -219,6 +242,8 @@ impl Leaderboard {
     pub fn digest(&self) -> Digest {
         let mut digest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
         digest = digest.and(self.hidden.digest()).and(self.names.display_digest());
+        // From version 6 on, the state also has its version and the watermarks, which tell up to
+        // which entry idempotency keys have been dropped.
         if self.version.has_watermarks() {
             let mut bytes = vec![b'v', self.version.get()];
             bytes.extend(self.raised_at.0.to_le_bytes());
@@ -235,7 +260,7 @@ impl Leaderboard {
         digest.and(self.boards.digest())
     }
 
-    /// The banned players in the order of their names, after this one.
+    /// The banned players whose names come after `player`, in order.
     pub fn banned_after(&self, player: &str) -> impl Iterator<Item = &str> + use<'_> {
         self.bans.iter_after(player)
     }
@@ -248,8 +273,9 @@ impl Leaderboard {
         self.time
     }
 
-    /// How far the time of the boards is ahead of the clock of the cluster. Their days, weeks and
-    /// months stand still for that long.
+    /// How far the time of the boards is ahead of `now`, the clock of the cluster. That happens
+    /// after a clock has run ahead. The boards' days, weeks and months stand still until the clock
+    /// has caught up.
     pub fn ahead_of(&self, now: Timestamp) -> Duration {
         let latest_season_start =
             self.boards.values().map(BoardState::latest_season_start).max().unwrap_or_default();
@@ -257,10 +283,12 @@ impl Leaderboard {
         Duration::from_millis(time.0.saturating_sub(now.0))
     }
 
-    /// The action that the leader should propose now; `now` is the clock of the cluster.
+    /// The action that the leader should propose because time has passed: a rollover, or an update
+    /// of the boards' time. `now` is the clock of the cluster.
     pub fn due_action(&self, now: Timestamp) -> Option<Action<'_>> {
         match self.time.due_time_command(now, self.latest, self.next_rollover())? {
-            // All other writes wait for an entry, so each gets only some of the boards.
+            // At midnight all boards may be due. Other writes wait while an entry is applied, so
+            // each entry rolls over only some of the boards.
             Action::RollOver if self.version.rolls_over_in_parts() => {
                 let boards_max = sim::knob("boards in a part of midnight", ROLLOVER_BOARDS_MAX, 1);
                 let due = self.boards.due_by(now).take(boards_max);
@@ -275,21 +303,22 @@ impl Leaderboard {
         self.latest
     }
 
-    /// How many snapshots this node has restored, and the last entry that removed or renamed a
-    /// player, of those that it has applied since then. While this grows, the node's disk may have
-    /// names that the state no longer has: a restored snapshot does not tell who was removed before
-    /// it.
+    /// How many snapshots this node has restored, and the last entry since then that removed or
+    /// renamed a player.
+    ///
+    /// Whenever this pair grows, the node's disk may hold names that the state no longer has. A
+    /// restore counts too, because a snapshot does not tell who was removed before it.
     pub const fn last_removal(&self) -> (u64, LogIndex) {
         (self.restores, self.last_removal)
     }
 
-    /// The last entry that erased a person, of those that this node has applied since it restored a snapshot.
+    /// The last entry that erased a person, since this node restored a snapshot.
     pub const fn last_erasure(&self) -> LogIndex {
         self.last_erasure
     }
 
-    /// The last refused request, retry or late copy, of the entries that this node has applied since it
-    /// restored a snapshot. It may name an erased person, although the state does not get the name back.
+    /// The last refused request, retry or late copy, since this node restored a snapshot. Such an
+    /// entry may put an erased person's name into the log, although the state does not get it back.
     pub const fn last_without_effect(&self) -> LogIndex {
         self.last_without_effect
     }
@@ -320,6 +349,8 @@ impl Leaderboard {
         let AppliedEntry { position, timestamp, command, .. } = entry;
         self.latest = self.latest.max(*timestamp);
         let response = self.respond(*position, *timestamp, command);
+        // Each entry does a small share of the cleanup of unused names, and of the index from
+        // players to their boards.
         self.collector.run_gc_step(&mut self.names, &self.boards, &self.stagings, &self.recent);
         self.boards.prune_index();
         response

@@ -1,4 +1,16 @@
-//! Submission of scores, one or many at once.
+//! Submission of scores: `POST /v1/boards/{board}/scores`, with one score or with a *batch* of
+//! them.
+//!
+//! `submit` parses the scores, normalizes the players' names, proposes one log entry, and turns its
+//! outcomes into the response. The items of a batch are its *rows*. An invalid or refused row does
+//! not affect the others. Invalid rows never reach the log, but keep their place among the results.
+//!
+//! A score counts in the board's ranking of all time and in its open *seasons*, such as the current
+//! day and week.
+//!
+//! Handlers share their threads with Raft, and a batch takes a while to parse and to render. So
+//! that work runs in a *time slice*, which may first wait until Raft has had its turn. The work is
+//! in the slice for as long as it holds the `SliceGuard`.
 
 use std::sync::Arc;
 
@@ -54,6 +66,7 @@ pub(super) struct Receipt<'a> {
 }
 
 impl<'a> Receipt<'a> {
+    /// Adds the player's ranks in the open seasons of `board`. Without a board, they are left out.
     fn with_season_ranks(self, board: Option<Board<'a>>) -> Self {
         Self { seasons: board.map(|board| open_season_ranks(board, self.player)), ..self }
     }
@@ -133,12 +146,13 @@ struct InvalidScore {
 impl InvalidScore {
     /// `item` is the JSON of the score.
     fn new(problem: Problem, item: &str) -> Self {
-        /// The other members are skipped: as a tree, they could take a hundred times their bytes.
+        /// Reads only the player, for the result. Parsed into a tree, the other members could take
+        /// a hundred times the memory of their JSON.
         #[derive(Deserialize)]
         struct Named {
             player: String,
         }
-        // serde would take an array too.
+        // serde would also read a struct from an array.
         let is_object = item.starts_with('{');
         let player = match serde_json::from_str::<Named>(item) {
             Ok(named) if is_object => Some(named.player),
@@ -157,6 +171,7 @@ impl InvalidScore {
 }
 
 impl ParsedScore {
+    /// The parameters of one score.
     const NAMES: &'static [&'static str] = &["player", "score", "metadata"];
 
     pub(super) fn from_params(params: &mut Params) -> Result<Self, Problem> {
@@ -164,8 +179,9 @@ impl ParsedScore {
         Self::from_params_for_player(player, params)
     }
 
-    /// Parses a valid score in its usual form, several times faster than [`Self::from_params`], which
-    /// knows all other forms and can say what is wrong.
+    /// Parses the usual form of a score: a valid `player` and `score`, and nothing else. This is
+    /// several times faster than [`Self::from_params`]. On `None`, the caller falls back to that
+    /// function, which knows all other forms and can say what is wrong.
     fn parse_fast(json: &str) -> Option<Self> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
@@ -173,7 +189,7 @@ impl ParsedScore {
             player: &'a str,
             score: i64,
         }
-        // serde would take an array too.
+        // serde would also read a struct from an array.
         if !json.starts_with('{') {
             return None;
         }
@@ -181,6 +197,7 @@ impl ParsedScore {
         Self::without_metadata(player, score)
     }
 
+    /// `None` if the name or the score is not valid.
     pub(super) fn without_metadata(player: &str, score: i64) -> Option<Self> {
         Some(Self { player: Player::new(player).ok()?, score: Score::new(score)?, metadata: None })
     }
@@ -195,7 +212,9 @@ impl ParsedScore {
         Ok(Self { player, score, metadata })
     }
 
-    /// The score, for the player that its sender means.
+    /// The same score, with the name under which the state knows the player. An existing player's
+    /// name stays as it is. A new player's name is composed (Unicode NFC), and is refused if people
+    /// could confuse it with another.
     pub(super) async fn normalize_player_name(
         self,
         api: &Api,
@@ -210,7 +229,7 @@ impl ParsedScore {
         Submission { player: player.as_str(), score: *score, metadata: metadata.as_deref() }
     }
 
-    /// The receipt if this was the only score.
+    /// The receipt for a request that had only this score, or the problem if the score was refused.
     pub(super) fn receipt_or_problem(
         &self,
         decided: &WriteResult,
@@ -229,6 +248,7 @@ impl ParsedScore {
         let (improved, receipt) = match outcome {
             Ok(Applied::Improved(receipt)) => (true, receipt),
             Ok(Applied::NotImproved(receipt)) => (false, receipt),
+            // A submission has no other kind of success.
             Ok(_) => return Err(not_understood()),
             Err(refusal) => return Err(refusal_to_problem(refusal, board)),
         };
@@ -239,13 +259,15 @@ impl ParsedScore {
             previous: receipt.previous.map(Score::get),
             score: receipt.score.get(),
             improved,
+            // Rank 0 means that the board has no room for the player.
             rank: if receipt.rank == 0 { None } else { Some(receipt.rank) },
             of: receipt.of,
             seasons: None,
         })
     }
 
-    /// The result for one of several scores.
+    /// The result for one score of a batch. `board_after` is the board after the write, if the
+    /// result shall have the ranks in its seasons.
     fn to_batch_result<'a>(
         &'a self,
         outcome: Outcome,
@@ -273,6 +295,8 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let is_all_time_only = params.boolean("all_time_only")?.unwrap_or(false);
     let season = target_season(season_name, is_all_time_only)?;
     let wants_ranks = params.boolean("season_ranks")?.unwrap_or(false);
+
+    // A batch is parsed in a time slice. The slice ends before the request waits for anything else.
     let slice = if params.has("scores") {
         Some(enter_slice_for_list(&api, writing.deadline).await?)
     } else {
@@ -284,6 +308,7 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
         let rows = normalize_player_names(&api, &writing, rows).await?;
         return submit_batch(
             &api,
+            // The check whether an idempotency key may have expired depends on the batch's size.
             &writing.for_batch(rows.len()),
             &board,
             season.as_deref(),
@@ -292,18 +317,24 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
         )
         .await;
     }
+
+    // The request has a single score.
     let sent = ParsedScore::from_params(&mut params)?
         .normalize_player_name(&api, writing.deadline)
         .await?;
     let scores = vec![sent.to_submission()];
     let action = Action::Submit { board: board.as_str(), season: season.as_deref(), scores };
     let decided = writing.propose(&api, action).await?;
+
+    // The outcome lacks the ranks in the seasons, so they are read from the state. If that read
+    // fails, the response leaves them out: the score has counted, and must not look like a failure.
     let state = if wants_ranks { Box::pin(writing.read_after(&api, &decided)).await } else { None };
     let board_after = state.as_ref().and_then(|state| state.board(&board));
     let receipt = sent.receipt_or_problem(&decided, &board)?.with_season_ranks(board_after);
     Ok(decided.respond(&Told::One(receipt)))
 }
 
+/// Waits for a time slice in which to parse a list, such as a batch of scores.
 pub(super) async fn enter_slice_for_list(
     api: &Api,
     deadline: Deadline,
@@ -313,15 +344,18 @@ pub(super) async fn enter_slice_for_list(
     slice.ok_or_else(|| Problem::retryable(Code::Overloaded, detail))
 }
 
-/// The scores that can be read, each for the player that its sender means.
+/// Does for a batch what `normalize_player_name` does for one score. A score whose name is refused
+/// becomes invalid.
 async fn normalize_player_names(
     api: &Api,
     writing: &WriteOptions,
     mut rows: Vec<Result<ParsedScore, InvalidScore>>,
 ) -> Result<Vec<Result<ParsedScore, InvalidScore>>, Problem> {
+    // In most requests no name needs a change, and then the names are not copied.
     if rows.iter().flatten().all(|sent| confusable_reason(sent.player.as_str()).is_none()) {
-        return Ok(rows); // As for most requests, without copying the names.
+        return Ok(rows);
     }
+
     let players = rows.iter().flatten().map(|sent| sent.player.clone()).collect();
     let mut players = names::normalize_names(api, writing.deadline, players).await?.into_iter();
     for row in &mut rows {
@@ -336,7 +370,7 @@ async fn normalize_player_names(
     Ok(rows)
 }
 
-/// Submits those of several scores that can be read, and answers with a result for each.
+/// Proposes the valid scores of a batch in one entry, and responds with a result for every row.
 async fn submit_batch(
     api: &Api,
     writing: &WriteOptions,
@@ -346,16 +380,24 @@ async fn submit_batch(
     wants_ranks: bool,
 ) -> Result<Response, Problem> {
     let scores: Vec<_> = rows.iter().flatten().map(ParsedScore::to_submission).collect();
+    // Without a valid score there is nothing to propose. So the log does not record the request's
+    // idempotency key, and a header tells the client that.
     if scores.is_empty() {
         let results =
             rows.iter().filter_map(|row| row.as_ref().err()).map(InvalidScore::to_batch_result);
         let response = json(&Told::Several(Results { results: results.collect() }));
         return Ok(mark_idempotency_unrecorded(response));
     }
+
+    // While an import runs, batches are slowed down to make way for it. The permit is held until
+    // the batch is decided.
     let permit = api.pacing.make_way_for_imports(scores.len(), writing.deadline).await?;
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
     drop(permit);
+
+    // The response is rendered in a time slice. If the state cannot be read in time, the response
+    // lacks the ranks in the seasons.
     if wants_ranks
         && let Some((state, _slice)) =
             Box::pin(writing.read_after_in_slice(api, &decided, Work::List)).await
@@ -366,13 +408,15 @@ async fn submit_batch(
     batch_response(rows, &decided, board, None)
 }
 
-/// The result of each score, with its ranks in the seasons of the board as it is `after` the write.
+/// The response with a result for each row. With `board_after`, the board after the write, the
+/// results also have the ranks in its seasons.
 fn batch_response(
     rows: &[Result<ParsedScore, InvalidScore>],
     decided: &WriteResult,
     board: &BoardId,
     board_after: Option<Board<'_>>,
 ) -> Result<Response, Problem> {
+    // Only the valid rows were proposed. The entry has one outcome for each, in the same order.
     let mut outcomes = decided.per_score(board)?.iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
@@ -392,11 +436,13 @@ impl Reason {
     }
 }
 
-/// Parses the scores of a request that has several. One that cannot be read does not affect the
-/// others.
+/// Parses the items of `scores`; `None` if the request lacks that parameter. An invalid item does
+/// not affect the others.
 fn read_batch(
     params: &mut Params,
 ) -> Result<Option<Vec<Result<ParsedScore, InvalidScore>>>, Problem> {
+    // Each item goes to `parse_fast` first, and to `from_params` if that fails. If both fail, the
+    // item becomes an `InvalidScore`.
     let rows = params.map_objects(
         "scores",
         SCORES_MAX,
@@ -414,7 +460,11 @@ fn read_batch(
     Ok(rows)
 }
 
-/// The `season` of a command, from the two parameters that choose it.
+/// The `season` of a command, from the two parameters that choose it:
+///
+/// - `None`: the scores count in all open rankings.
+/// - The name of a season: the scores count only if that season is still open.
+/// - `ALL_TIME_ONLY`: the scores count in no season, only in the ranking of all time.
 pub(super) fn target_season(
     season: Option<String>,
     is_all_time_only: bool,
@@ -433,13 +483,14 @@ pub(super) fn target_season(
     }
 }
 
-/// Checks the name of a season that must still be open. An alias such as `week` is refused, because
-/// it always means an open season.
+/// Checks the parameter `season`, which keeps a late score out of the next season. An alias such as
+/// `week` is refused: it always means whichever season is open, so it would keep nothing out.
 fn validate_season_name(name: &str) -> Result<(), Problem> {
     let detail = match SeasonName::new(name) {
         Ok(_) => return Ok(()),
         Err(SeasonNameError::Name(error)) => format!("`season` {error}."),
-        // The calendar's names are valid here too.
+        // Names that begin with a digit, such as `2026-W51`, are reserved for the calendar's
+        // seasons. Nobody can give a season such a name, but a score may be meant for one.
         Err(SeasonNameError::Reserved) if name.starts_with(|c: char| c.is_ascii_digit()) => {
             return Ok(());
         }
@@ -465,12 +516,14 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             "additionalProperties": false,
         })
     };
+
     let mut one = score.clone();
     one["season"] = name.clone();
     one["all_time_only"] =
         json!({ "type": "boolean", "description": "Count in no season: for old data." });
     one["season_ranks"] =
         json!({ "type": "boolean", "description": "Add the ranks in the open seasons." });
+
     let items = object(&score, &["player", "score"][..]);
     let several = json!({
         "scores": { "type": "array", "items": items, "minItems": 1, "maxItems": SCORES_MAX },
@@ -478,6 +531,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         "all_time_only": one["all_time_only"],
         "season_ranks": one["season_ranks"],
     });
+
     let schema =
         json!({ "oneOf": [object(&one, &["player", "score"]), object(&several, &["scores"])] });
     let examples = json!({

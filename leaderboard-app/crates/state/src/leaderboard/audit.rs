@@ -1,5 +1,7 @@
-//! The hook of a node's audit log. It is where entries are applied, because the node that got a
-//! request may never learn its outcome.
+//! The hook for a node's audit log. It sits where entries are applied, because the node that
+//! received a request may never learn the outcome.
+//!
+//! The auditor also learns of each *seal*, which makes the ranks of an ended season final.
 
 use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
@@ -13,9 +15,10 @@ use crate::log::codec;
 use crate::log::command::Action;
 use crate::log::response::Response;
 
-/// An observer of all entries but submissions, and of seals.
+/// Observes every seal, and every entry that is not a submission of scores.
 pub trait Auditor: Debug + Send + Sync + RefUnwindSafe {
-    /// Calls [`Leaderboard::apply_entry`] once, and changes nothing else.
+    /// Applies the entry, and may look at the state before and after. It must call
+    /// [`Leaderboard::apply_entry`] exactly once, and change nothing else.
     fn apply(&self, state: &mut Leaderboard, entry: &AppliedEntry) -> Response;
 
     /// The entry with this index and time has sealed a season.
@@ -30,7 +33,8 @@ pub struct NewSeal<'a> {
     pub board: Board<'a>,
     /// The season.
     pub season: Season<'a>,
-    /// Whether the board's rules sealed it, and no request. Any entry can bring that time.
+    /// Whether the board's rules have sealed the season, rather than a request. Such a seal is due
+    /// at a certain time, so any entry can cause it, even a submission.
     pub is_automatic: bool,
 }
 
@@ -41,6 +45,7 @@ impl Leaderboard {
         Self { auditor: Some(auditor), ..self }
     }
 
+    /// Applies an entry, through the auditor if that observes such entries.
     pub(super) fn apply_audited(&mut self, entry: &AppliedEntry) -> Response {
         match &self.auditor {
             Some(auditor) if !codec::is_submission(&entry.command) => {
@@ -50,6 +55,7 @@ impl Leaderboard {
         }
     }
 
+    /// Tells the auditor of each season that the entry at `index` has sealed.
     pub(super) fn audit_seals(&self, action: &Action<'_>, index: LogIndex, time: Timestamp) {
         let Some(auditor) = &self.auditor else { return };
         for seal in self.new_seals(action, index) {
@@ -57,7 +63,7 @@ impl Leaderboard {
         }
     }
 
-    /// The seals of the entry that was applied last, which has this action and index.
+    /// The seasons that the last applied entry has sealed. `action` and `index` are that entry's.
     pub fn new_seals<'a>(
         &'a self,
         action: &'a Action<'_>,
@@ -67,6 +73,7 @@ impl Leaderboard {
             Action::ChangeSeason { season, action: SeasonAction::Seal, .. } => Some(season),
             _ => None,
         };
+        // An action that names a board can seal only there. Any other may seal on many boards.
         let (named_board, sealed_boards) = match action.board() {
             Some(board) => (self.boards.get(board), None),
             None => (None, Some(self.boards.sealed_by(index))),

@@ -1,18 +1,23 @@
-//! The conditions of commands. [`Leaderboard::check_condition`] checks them all, in the entry that makes
-//! the change, so that nothing can come in between.
+//! The conditions of commands. A read gives the client a *tag* (an HTTP entity tag), and the client
+//! can make a change depend on it with `If-Match`. [`Leaderboard::check_condition`] checks the tag
+//! in the entry that makes the change, so that nothing can come in between.
 //!
-//! **A conditional change is refused if staff has changed its player since the moderator looked. The
-//! player's own submissions refuse only the correction of a row that no longer has the score shown.**
+//! **A conditional change is refused if *staff* (a moderator or an administrator) has changed its
+//! player since the read. The player's own submissions do not refuse it, unless it corrects a row
+//! that no longer has the score that was read.** A *row* is a player's score in one ranking.
 //!
-//! | condition | holds if |
-//! |---|---|
-//! | a player's tag | staff has not changed the player since. If the change names a board, the rows of that board were not replaced or cut since |
-//! | a row's tag | the row has the same score, metadata and place among ties |
-//! | the tag of a seal | the first ranks, the bans among them, and the first hidden rows are the same |
-//! | a board's tag | the whole board is the same |
+//! | tag | in the command | holds if |
+//! |---|---|---|
+//! | of a player | `Unchanged` | staff has not changed the player, nor the named board's rows |
+//! | of a row | `OneOf`, `expected` | the row has the same score, metadata and place among ties |
+//! | of a seal | `Facts` | the first ranks, their bans, and the first hidden rows are the same |
+//! | of a board | `OneOf` | the whole board is the same |
 //!
-//! Logs have these conditions, so what they decide is frozen with version 11 of commands. A cluster
-//! at an earlier version decides by `v10`.
+//! A player's tag is a log index, and the other tags are digests. A *seal* makes the ranks of a
+//! season final.
+//!
+//! Stored logs have these conditions, so what they decide in version 11 of commands must never
+//! change. A cluster at an earlier version decides by the module `v10`.
 
 pub(crate) mod revisions;
 mod seal;
@@ -29,8 +34,8 @@ use crate::outcome::Refusal;
 use crate::staff_changes::Subject;
 
 impl Leaderboard {
-    /// What a read gives as the tag of any player, for [`Condition::Unchanged`]. Before version 11 of
-    /// commands it is 0, which never holds.
+    /// The index of the newest change by staff. A read gives it as the tag of any player, for
+    /// [`Condition::Unchanged`]. Before version 11 of commands it is 0, a tag that never holds.
     #[must_use]
     pub fn newest_staff_change(&self) -> LogIndex {
         self.staff_changes.newest()
@@ -42,7 +47,8 @@ impl Leaderboard {
         self.staff_changes.last(Subject::Player(player)).map(|change| change.time)
     }
 
-    /// When staff last restored the board, overwrote its scores or cut its rows, if the state still knows that.
+    /// When staff last restored the board, overwrote its scores or made it drop rows, if the state
+    /// still knows that.
     #[must_use]
     pub fn board_change_time(&self, board: &str) -> Option<Timestamp> {
         self.staff_changes.last(Subject::Board(board)).map(|change| change.time)
@@ -80,6 +86,8 @@ impl Leaderboard {
         Ok(())
     }
 
+    /// Whether staff has changed nothing that the action is about since the index `seen`: neither
+    /// the player, nor the board and the seasons that the action names.
     fn player_tag_holds(&self, action: &Action<'_>, seen: LogIndex, now: Timestamp) -> bool {
         let is_unchanged = |subject| self.staff_changes.is_unchanged_since(subject, seen);
         let Some(player) = action.player() else { return false };
@@ -88,7 +96,7 @@ impl Leaderboard {
         }
         let Some(board) = action.board() else { return true };
         let is_same_season = |name| {
-            // The change itself refuses a ranking that does not exist.
+            // If the ranking does not exist, the action is refused for that when it is executed.
             let Ok(ranking) = self.find_ranking(board, name) else { return true };
             let season = ranking.name();
             keeps_meaning(name, ranking, now) && is_unchanged(Subject::Season { board, season })
@@ -98,6 +106,8 @@ impl Leaderboard {
             && named_rankings(action).into_iter().all(is_same_season)
     }
 
+    /// Checks one row of a correction against the row's own tag, `expected`. Without that tag,
+    /// checks that the `condition` of the whole command is enough.
     fn check_corrected_row(
         &self,
         board: &str,
@@ -109,8 +119,9 @@ impl Leaderboard {
             let scores = self.find_unsealed_ranking(board, row.season)?.scores();
             scores.score_of(player).is_some() && scores.score_digest(player) == expected
         } else {
-            // On a full board, other players' scores can drop the row with the false points, and the
-            // player can earn a new one. The player's tag does not notice that.
+            // A subtraction assumes that the row still contains the false points. On a board with a
+            // capacity, other players' scores can drop that row, and the player can earn a new one.
+            // The player's tag does not notice that.
             let has_capacity = self.boards.get(board).is_some_and(|it| it.rules.capacity.is_some());
             let subtracts = matches!(row.change, RowChange::Subtract(_));
             let relies_on_player_tag = matches!(condition, Condition::Unchanged(_));
@@ -120,13 +131,14 @@ impl Leaderboard {
         holds.ok_or(Refusal::ConditionFailed)
     }
 
-    /// Whether a condition that lists digests holds, for the board or for the rows that would change.
+    /// Whether `Exists` or `OneOf` holds, for the board or for the rows that would change. Any
+    /// other condition passes.
     pub(super) fn digest_condition_holds(&self, command: &Command<'_>, by: ApplyContext) -> bool {
         self.board_digest_matches(command) || self.row_digests_match(command, by)
     }
 
-    /// Whether the condition allows the board that the action is about, or else all boards. What does
-    /// not exist is refused without it, unless the action would create it.
+    /// Whether the condition matches the digest of the action's board. For an action that names no
+    /// board, the digest of all boards counts.
     fn board_digest_matches(&self, Command { action, condition, .. }: &Command<'_>) -> bool {
         if !condition.is_about_digests() {
             return true;
@@ -135,6 +147,7 @@ impl Leaderboard {
             return condition.matches_digest(Some(self.boards_digest()));
         };
         let digest = self.boards.get(name).map(BoardState::digest);
+        // The action is refused anyway when it is executed, because its board is missing.
         if digest.is_none() && !action.creates_board() {
             return true;
         }
@@ -152,6 +165,7 @@ impl Leaderboard {
             condition.matches_digest(Some(ranking.scores().score_digest(player)))
         };
         match action {
+            // This action names no ranking. It removes every row of the player on the board.
             Action::RemovePlayer { .. } => {
                 let rankings = board.rankings().map(|(season, _)| RankingOf { board, season });
                 let mut with_player =
@@ -174,14 +188,15 @@ impl Leaderboard {
         RankingOf::find(board.view(&self.names), season).ok_or(Refusal::UnknownSeason)
     }
 
-    /// A seal says more than a failed condition, so it is named first.
+    /// Refuses a sealed ranking, because `SeasonSealed` tells the client more than a failed
+    /// condition.
     fn find_unsealed_ranking(&self, board: &str, season: &str) -> Result<RankingOf<'_>, Refusal> {
         let ranking = self.find_ranking(board, season)?;
         if ranking.is_sealed() { Err(Refusal::SeasonSealed) } else { Ok(ranking) }
     }
 }
 
-/// The rankings that a change of a player names.
+/// The names of the rankings in which the action changes a player's row, if it names any.
 fn named_rankings<'a>(action: &Action<'a>) -> Vec<&'a str> {
     match *action {
         Action::CorrectRows { ref rows, .. } => rows.iter().map(|row| row.season).collect(),
@@ -194,7 +209,8 @@ fn named_rankings<'a>(action: &Action<'a>) -> Vec<&'a str> {
     }
 }
 
-/// The entry first ends a season whose time is over. An alias such as `week` then means the next one.
+/// Whether `name` will still mean `ranking` when the action runs. Before the action, the entry ends
+/// any season whose time is over. An alias such as `week` then means the next season.
 fn keeps_meaning(name: &str, ranking: RankingOf<'_>, now: Timestamp) -> bool {
     let Some(season) = ranking.season else { return true };
     let is_own_name = season.name() == name;

@@ -1,8 +1,21 @@
-//! The way of every command: its idempotency key, its veto and its condition decide whether its
-//! action is executed, and the outcome is recorded under the key.
+//! Decides whether the action of a command runs, and makes sure that it runs at most once.
+//!
+//! Retries can put several *copies* of one request into the log. They have the same *idempotency
+//! key*. Every command takes these steps:
+//!
+//! 1. `recall` looks the key up. A copy of an earlier request gets the recorded response again, as
+//!    a *replay*, and takes no further step.
+//! 2. `decide` refuses the command if it has a *veto*, if its *condition* (the client's `If-Match`)
+//!    fails, or if the state forbids the action. A veto is a refusal that the proposing node has
+//!    put into the command, for a reason that the state machine does not check.
+//! 3. Otherwise `decide` executes the action.
+//! 4. `record` stores the outcome under the key.
 //!
 //! A refusal is recorded like a success. Otherwise a late copy of the request might be applied
 //! after the client was told "not applied".
+//!
+//! Logs hold commands of older versions, and every node must decide those alike. So some rules
+//! depend on the command's version (`logged.version`) or on the cluster's (`self.version`).
 
 use raft_state_machine::{LogPosition, Timestamp};
 
@@ -30,23 +43,33 @@ impl Leaderboard {
                 return Response::refusal(position, Refusal::Unreadable);
             }
         };
+
         let mut response = if let Some(response) = self.recall(&logged, position) {
+            // More copies may be under way. The table notes this use of the key, so that it can
+            // refuse them even after it has dropped the key.
             self.keys.note_reuse(logged.command.key.unwrap_or_default(), position.index);
-            // The copy changes nothing, but it has put the name into this node's log again.
+            // The copy changes nothing, but it has put the removed player's name into this node's
+            // log again. `last_removal` tells the node that its disk has such a name.
             if let Action::RemovePlayer { .. } = logged.command.action {
                 self.last_removal = position.index;
             }
             response
         } else {
+            // One background thread frees all the large values that the action discards.
             let outcomes = discard::batch(|| self.decide(&logged, position, timestamp));
             let response = Response::new(position, outcomes);
             self.record(&logged, timestamp, &response);
             response
         };
+
         if response.replayed || response.outcomes.as_slice().iter().any(Result::is_err) {
             self.last_without_effect = position.index;
         }
+        // Keys expire by age, so the table needs the time of each entry.
         self.keys.note_entry(timestamp, position.index);
+
+        // The response to a change of rules or seasons lists the seasons that it has ended or
+        // discarded. The board keeps that list, so a replay looks it up by the original index.
         if let Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } =
             logged.command.action
             && response.outcome().is_ok()
@@ -60,24 +83,30 @@ impl Leaderboard {
     /// The response that a copy of this command has got, if its idempotency key is still known.
     #[must_use]
     pub fn recorded_response(&self, command: &[u8]) -> Option<Response> {
-        // Only the refusal of a command, which is no replay, would have this position.
+        // A replay has the position of the original entry. `recall` uses the position below only
+        // for its own refusals, which are not returned.
         let logged = Logged::decode(command).ok()?;
         let response = self.recall(&logged, LogPosition::default())?;
         if response.replayed { Some(response) } else { None }
     }
 
-    /// The response that the idempotency key dictates; `None` for a new request.
+    /// The response that the idempotency key dictates: a replay, or a refusal because the key
+    /// belongs to another request or may have expired. `None` if the request is new, or has no key.
     fn recall(&self, logged: &Logged<'_>, position: LogPosition) -> Option<Response> {
         let asked = logged.asked()?;
         let action = &logged.command.action;
         let replay =
             |position, outcomes| Response { replayed: true, ..Response::new(position, outcomes) };
+
+        // A request with several scores or rows has one record with all its outcomes: a batch.
         let score_count = if let Action::Submit { scores, .. } = action { scores.len() } else { 0 };
         let may_be_batch = score_count > 0 || action.has_rows();
         if may_be_batch && let Some(batch) = self.keys.look_up_batch(asked) {
             let outcomes = batch.outcomes().into_iter().map(|stored| action.outcome(stored));
             return Some(replay(batch.position(), Outcomes::PerScore(outcomes.collect())));
         }
+
+        // Any other request has an ordinary record under its key, with its first or only outcome.
         let first = match self.keys.look_up(asked) {
             Known::No => return self.refuse_if_expired(&logged.command, position),
             Known::ForAnother => return Some(Response::refusal(position, Refusal::KeyReused)),
@@ -86,6 +115,9 @@ impl Leaderboard {
         if score_count == 0 || first.outcome.applies_to_whole_command() {
             return Some(replay(first.position, Outcomes::Single(action.outcome(first.outcome))));
         }
+
+        // What remains is a single score, or several that version 1 has recorded one by one. The
+        // first score has the request's own key, and the others have keys derived from it.
         let outcome_of_score = |number| {
             let key = derive_per_score_key(asked.key, number);
             match self.keys.look_up(Asked { key: &key, ..asked }) {
@@ -98,21 +130,28 @@ impl Leaderboard {
         Some(replay(first.position, Outcomes::PerScore(outcomes)))
     }
 
-    /// Refuses a request with an unknown key, unless it is certain to be new. That is not recorded:
-    /// the sender may know that it is new, and send it again with a later index.
+    /// Refuses a request with an unknown key, unless the request is certain to be new.
+    ///
+    /// The table drops old keys, so an unknown key may belong to a request that was applied long
+    /// ago. To tell, the command carries `since`: a log index that its sender saw before the first
+    /// attempt. If no key from after that index was dropped, the request is new.
+    ///
+    /// This refusal is not recorded. The sender may know that the request is new, and send it again
+    /// with a later index.
     fn refuse_if_expired(&self, command: &Command<'_>, position: LogPosition) -> Option<Response> {
+        // Before version 6, the table does not track up to which index it has dropped keys.
         if !self.version.has_watermarks() {
             return None;
         }
         let since = command.since?;
-        // An index that this log had not reached is that of another cluster, and proves nothing.
+        // If this log had not reached the index, it comes from another cluster, and proves nothing.
         if self.keys.may_have_dropped(since) || since.index >= position.index {
             return Some(Response::refusal(position, Refusal::KeyExpired));
         }
         None
     }
 
-    /// Decides a new request.
+    /// Refuses or executes a new request.
     fn decide(
         &mut self,
         logged: &Logged<'_>,
@@ -120,19 +159,26 @@ impl Leaderboard {
         timestamp: Timestamp,
     ) -> Outcomes {
         let Logged { command, version, .. } = logged;
+        // The boards can have a time of their own, behind that of the log. A new time is set first,
+        // because it holds for this entry already. Only with `back` may the time go back.
         if let Action::SetTime { now, back } = command.action {
             let now = if back { now } else { now.max(self.time.at_log_time(timestamp)) };
             self.time.set(now, timestamp);
         }
         let by = ApplyContext::new(position.index, self.time.at_log_time(timestamp), self.version);
+
         if let Some(veto) = command.veto {
             return Outcomes::Single(Err(veto));
         }
         if let Some(refusal) = self.refusal(logged, by) {
             return Outcomes::Single(Err(refusal));
         }
+
+        // `note_staff_changes` compares a board's new rules with those from before the action.
         let board_before = self.board_before(&command.action, by);
         let mut outcomes = self.execute(&command.action, *version, by);
+        // The rest of the state follows the action: display names, the record of changes by staff
+        // that conditions read, the boards that are being restored, and the audit log.
         self.update_display_names(command, &mut outcomes, by);
         self.note_staff_changes(command, &outcomes, board_before, by);
         self.update_stagings(command, &outcomes, by);
@@ -140,7 +186,10 @@ impl Leaderboard {
         outcomes
     }
 
-    /// The refusals that need the whole state, which a board that is being restored does not have.
+    /// The reason to refuse a command before its action runs, if there is one.
+    ///
+    /// These checks need the whole state. They are no part of `execute`, because a restore calls
+    /// that too, on a state that has only the restored board.
     fn refusal(
         &self,
         Logged { command, omitted, .. }: &Logged<'_>,
@@ -150,8 +199,9 @@ impl Leaderboard {
             return Some(refusal);
         }
         match command.action {
+            // These are left to `execute`, whatever version the cluster has.
             Action::Vote { .. } | Action::Submit { .. } | Action::Restore { .. } => None,
-            // Snapshots of such a state have no place for it.
+            // Snapshots in the cluster's version could not hold the effect of so new an action.
             ref action if action.version_needed() > self.version => Some(Refusal::Unreadable),
             Action::SetBoard { board, presence, ref rules } if presence != Presence::Absent => {
                 let Some(board) = self.boards.get(board) else {
@@ -159,15 +209,20 @@ impl Leaderboard {
                     return None;
                 };
                 let board = board.view(&self.names);
-                // The cluster's version decides, because a node that lags may write an older one.
+                // Other `decimals` would give the stored scores another unit, so the request must
+                // agree to that. The cluster's version decides whether this rule holds, because a
+                // node that lags may write commands in an older version.
                 if self.version.has_overrides()
                     && !command.overrides.reinterprets_scores
                     && board.would_reinterpret_scores(rules)
                 {
                     return Some(Refusal::BoardNotEmpty);
                 }
+                // A command of version 9 lists the rules that its request has omitted. Their
+                // defaults must not end or discard a season.
                 if omitted.would_harm(board, rules) { Some(Refusal::InvalidRules) } else { None }
             }
+            // Only a moderator's request may replace a name that a moderator has locked.
             Action::SetDisplayName { player, .. }
                 if self.has_locked_name(player) && !command.overrides.replaces_locked_name =>
             {
@@ -179,7 +234,8 @@ impl Leaderboard {
             Action::UnhidePlayer { player } if !self.hidden.contains(player) => {
                 Some(Refusal::NotHidden)
             }
-            // The cluster's version decides, because a node that lags may write an older one.
+            // A ban that has removed the scores does not follow a rename, so the player would
+            // escape it. Here too the cluster's version decides.
             Action::RenamePlayer { player, to }
                 if self.version.guards_bans_against_renames()
                     && player != to
@@ -191,19 +247,23 @@ impl Leaderboard {
         }
     }
 
-    /// Records the outcomes of a new request under its key.
+    /// Records the outcomes of a new request under its idempotency key, if it has one.
     fn record(&mut self, logged: &Logged<'_>, timestamp: Timestamp, response: &Response) {
         let Some(asked) = logged.asked() else { return };
         let (position, outcomes) = (response.position, response.outcomes.as_slice());
+
+        // Commands of version 2 record no refusal other than that of a submission.
         let is_submit = matches!(logged.command.action, Action::Submit { .. });
         if response.outcome().is_err() && !is_submit && !logged.version.records_all_refusals() {
             return;
         }
+        // Several outcomes share one record, except in version 1.
         if outcomes.len() > 1 && !logged.version.records_each_score() {
             let stored: Vec<_> = outcomes.iter().copied().map(to_stored).collect();
             self.keys.insert_batch(asked, position, &stored);
             return;
         }
+        // The first or only outcome gets the request's own key, and any others get derived keys.
         for (number, outcome) in outcomes.iter().enumerate() {
             let key = derive_per_score_key(asked.key, number);
             let decision = Decision { position, outcome: to_stored(*outcome) };

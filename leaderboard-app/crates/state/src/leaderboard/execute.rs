@@ -1,4 +1,18 @@
-//! The effect of each action on the boards.
+//! The effect of each action on the boards. `decide.rs` has checked the command before it gets
+//! here.
+//!
+//! A board has a ranking of all time, and one for each *season*. A *row* is a player's score in one
+//! ranking. A season *rolls over* when its time is up: it ends, and the next one begins. A *sealed*
+//! season is final. An *erasure* is the removal of a player from all boards.
+//!
+//! These recur throughout the file:
+//!
+//! - `by` describes the entry that makes the change: its index, its time, and the cluster's version
+//!   of commands (`by.cluster`). `version` is the version in which the command was written.
+//! - Rows refer to a player by a *number* from the table `names`. The `collector` frees unused
+//!   names, so it is told when rows go.
+//! - No open ranking may show a banned player. So `remove_banned` follows each change that may have
+//!   opened a season again.
 
 use raft_state_machine::LogIndex;
 
@@ -20,11 +34,12 @@ use crate::types::BoardId;
 use crate::version::Version;
 use crate::zone::Zone;
 
-/// How many scores of a request are looked up together before they count. What they need must fit
-/// into the processor's cache.
+/// How many players of a request are looked up together, before their scores are applied. The data
+/// of so many players must fit into the processor's cache.
 const READ_AHEAD: usize = 64;
 
-/// The players whose scores are refused, or count out of sight.
+/// The banned players, whose scores are refused, and the hidden players, whose scores count but are
+/// not shown.
 #[derive(Clone, Copy)]
 pub(super) struct Sanctions<'a> {
     bans: &'a Bans,
@@ -32,7 +47,8 @@ pub(super) struct Sanctions<'a> {
 }
 
 impl Sanctions<'_> {
-    /// The context for a score of this player. Every score passes here.
+    /// Refuses the score of a banned player. Otherwise returns `by`, with the note whether the
+    /// player is hidden. Every submitted score passes here.
     fn admit(self, player: &str, by: ApplyContext) -> Result<ApplyContext, Refusal> {
         let Self { bans, hidden } = self;
         if bans.contains(player) {
@@ -43,13 +59,14 @@ impl Sanctions<'_> {
 }
 
 impl Leaderboard {
-    /// Executes the action of a command of this version.
+    /// Executes the action of a command that was written in `version`.
     pub(super) fn execute(
         &mut self,
         action: &Action<'_>,
         version: Version,
         by: ApplyContext,
     ) -> Outcomes {
+        // An action with a list of scores, rows or names returns early, with an outcome for each.
         let outcome = match *action {
             Action::Vote { board, player, delta } => {
                 self.vote(board, &Submission { player, score: delta, metadata: None }, by)
@@ -103,6 +120,7 @@ impl Leaderboard {
             Action::SetDisplayNames { ref names } => return self.import_names(names, by),
             Action::RollOver => self.roll_over(None, by),
             Action::RollOverBoards { ref boards } => self.roll_over(Some(boards), by),
+            // `decide` has set the time already.
             Action::SetTime { .. } => {
                 self.move_seasons(by, |board, names| board.set_time(names, by))
             }
@@ -120,6 +138,8 @@ impl Leaderboard {
         Outcomes::Single(outcome)
     }
 
+    /// Notes if the action may have taken a player's name out of the state. The node must know
+    /// that, because its disk still has the name.
     fn note_removal(&mut self, action: &Action<'_>, outcome: Outcome, by: ApplyContext) {
         if let Ok(Applied::PlayerRemoved(_) | Applied::PlayerRenamed(_) | Applied::Banned(_)) =
             outcome
@@ -127,7 +147,7 @@ impl Leaderboard {
             self.last_removal = by.index;
             self.collector.on_player_removed();
         }
-        // Also without a row: the log has the name, be it only in this entry.
+        // An erasure is noted even if it finds no row: its own entry puts the name into the log.
         if let Action::RemovePlayer { board: None, .. } = action {
             self.last_removal = by.index;
             self.last_erasure = by.index;
@@ -135,14 +155,18 @@ impl Leaderboard {
         }
     }
 
+    /// Notes the erasure in the replicated state. The mark tells whether an older copy of the state
+    /// may still have an erased person.
     fn mark_erasure(&mut self, by: ApplyContext) {
         if self.version.marks_erasures() {
             self.erasure_mark = ErasureMark { index: by.index, time: by.now };
         }
     }
 
-    /// Calls `write` with the board, ready for the changes of this entry, the names of all players,
-    /// and their sanctions.
+    /// Calls `write` with the board, the names of all players, and their sanctions.
+    ///
+    /// The board is prepared first: its due seasons roll over, and its rankings are connected to
+    /// `recent`, the history of changes for clients that follow the board.
     pub(super) fn write_board<T>(
         &mut self,
         board: &str,
@@ -156,11 +180,13 @@ impl Leaderboard {
         written.unwrap_or(Err(Refusal::UnknownBoard))
     }
 
-    /// The same for the boards of a player. Each first gets the ends and seals that are due, so the change
-    /// misses none. Returns how often `write` has returned true.
+    /// Calls `write` for each board on which the player with this number has a row. `player` is
+    /// `None` for an unknown name. Each board is prepared as in `write_board`, so that `write`
+    /// finds the seasons as they are at this entry. Returns how often `write` has returned true.
     ///
-    /// Before version 11, all other boards whose time is due are written too. That holds for an unknown
-    /// name as well: nodes differ in the unused names that they still have.
+    /// Before version 11, `write` also gets every other board that is due to roll over. So callers
+    /// must not skip this call for an unknown name. One node may still have a number for an unused
+    /// name that another node has freed, and both must roll over the same boards.
     pub(super) fn write_boards_of(
         &mut self,
         player: Option<u32>,
@@ -176,6 +202,7 @@ impl Leaderboard {
         count
     }
 
+    /// Adds to a player's score.
     fn vote(&mut self, board: &str, vote: &Submission<'_>, by: ApplyContext) -> Outcome {
         let outcome = self.write_board(board, by, |board, names, sanctions| {
             let by = sanctions.admit(vote.player, by)?;
@@ -188,6 +215,7 @@ impl Leaderboard {
         })
     }
 
+    /// Submits scores to all open rankings. If `season` names a season, that season must be open.
     fn submit(
         &mut self,
         board: &str,
@@ -198,6 +226,8 @@ impl Leaderboard {
     ) -> Result<Vec<Outcome>, Refusal> {
         self.write_board(board, by, |board, names, sanctions| {
             if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
+                // These scores are old data, older than their import. So they get no time, and the
+                // open seasons are taken off the board meanwhile, so that they get no score.
                 let by = ApplyContext { score_time: None, ..by };
                 let seasons = std::mem::take(&mut board.open);
                 let outcomes = Self::submit_each((board, names, sanctions), None, scores, by);
@@ -212,12 +242,15 @@ impl Leaderboard {
         })
     }
 
+    /// Decides each score separately. `season` is the position of the requested season among the
+    /// board's open seasons.
     fn submit_each(
         (board, names, sanctions): (&mut BoardState, &mut Names, Sanctions<'_>),
         season: Option<usize>,
         scores: &[Submission<'_>],
         by: ApplyContext,
     ) -> Vec<Outcome> {
+        // A single score needs no lookup in advance.
         if let [score] = scores
             && let Ok(by) = sanctions.admit(score.player, by)
         {
@@ -237,6 +270,8 @@ impl Leaderboard {
         outcomes
     }
 
+    /// Changes the rules of a board, or creates the board. `presence` says which of the two the
+    /// request allows.
     fn set_board(
         &mut self,
         name: &str,
@@ -251,6 +286,7 @@ impl Leaderboard {
             }
             let rows_before = board.row_count();
             let mut change = |board: &mut BoardState| board.change_rules(names, rules, version, by);
+            // From version 5 on, the board records which seasons the change has ended or discarded.
             let changed = if version.extends_boards() {
                 board.track_season_changes(by, change)
             } else {
@@ -263,6 +299,8 @@ impl Leaderboard {
         if let Some(outcome) = outcome_if_exists {
             return outcome;
         }
+
+        // The board does not exist yet.
         if presence == Presence::Present {
             return Err(Refusal::UnknownBoard);
         }
@@ -270,7 +308,8 @@ impl Leaderboard {
             return Err(Refusal::TooManyBoards);
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
-        // A `seasons_kept` that a board is created with holds for its named seasons too.
+        // A new board has a separate default for how many named seasons it keeps. But if the
+        // request gives `seasons_kept`, that number holds for the named seasons too.
         let defaults = match rules.seasons_kept {
             Some(_) => Rules::default(),
             None => Rules::of_new_board(by.cluster),
@@ -282,6 +321,7 @@ impl Leaderboard {
     }
 
     fn delete_board(&mut self, name: &str) -> Outcome {
+        // The board `default`, which takes the votes, always exists.
         if name == BoardId::default().as_str() {
             return Err(Refusal::BoardOfVotes);
         }
@@ -291,6 +331,7 @@ impl Leaderboard {
         Ok(Applied::BoardDeleted)
     }
 
+    /// Ends, seals or reopens a season.
     fn change_season(
         &mut self,
         board: &str,
@@ -332,23 +373,26 @@ impl Leaderboard {
         Ok(Applied::Done)
     }
 
+    /// Gives the offsets of `zone` to all boards that have a time zone of that name.
     fn renew_zone(&mut self, zone: &Zone, version: Version, by: ApplyContext) -> Outcome {
         let change = RulesChange { zone: Some(Some(zone.clone())), ..RulesChange::default() };
         self.move_seasons(by, |board, names| {
             if board.rules.zone.as_ref().is_some_and(|own| own.name() == zone.name()) {
-                // The other rules were valid before.
+                // Only the zone changes, and the other rules were valid before.
                 let _ = board.change_rules(names, &change, version, by);
             }
         })
     }
 
+    /// Records this node's digest, and checks its digest from the previous comparison against the
+    /// leader's, which is `before`.
     fn compare(&mut self, before: Option<Mark>, by: ApplyContext) -> Outcome {
         let own = Mark { index: by.index, digest: self.digest() };
         self.agreement.compare(before, own);
         Ok(Applied::Done)
     }
 
-    /// Lets the seasons of all boards follow the time.
+    /// Calls `follow` on every board, to adapt its seasons to a new time or time zone.
     fn move_seasons(
         &mut self,
         by: ApplyContext,
@@ -361,6 +405,7 @@ impl Leaderboard {
         Ok(Applied::Done)
     }
 
+    /// Sets a player's score in one season or, without `season`, in the ranking of all time.
     fn set_score(
         &mut self,
         (board, season): (&str, Option<&str>),
@@ -378,6 +423,7 @@ impl Leaderboard {
         })
     }
 
+    /// Sets the scores of several players in one ranking. Each row is decided separately.
     fn overwrite(
         &mut self,
         board: &str,
@@ -400,6 +446,7 @@ impl Leaderboard {
         }
     }
 
+    /// Removes a player from one board or, without `board`, erases the player everywhere.
     fn remove_player(
         &mut self,
         board: Option<&str>,
@@ -411,22 +458,27 @@ impl Leaderboard {
             return Err(Refusal::UnknownBoard);
         }
         let number = self.names.number_of(player);
+
+        // An erasure also removes the player's hiding, and the reason of a ban. The ban stays.
         let mut was_hidden = false;
         let mut had_ban_reason = false;
         let is_erasure = board.is_none();
         if is_erasure {
             was_hidden = self.hidden.remove(player).is_some();
-            // A node that lags may write an older version than the cluster has.
+            // The newer version decides, because a node that lags may write commands in an older
+            // version than the cluster has.
             if version.max(by.cluster).erases_ban_reasons() {
                 had_ban_reason = self.bans.clear_reason(player);
             }
         }
+
         let remove_rows = |board: &mut BoardState, names: &mut Names| match number {
             Some(number) => board.erase_player(names, (number, player), by),
             None => false,
         };
         let board_count = match board {
             None => self.write_boards_of(number, by, remove_rows),
+            // As in an erasure, a board is affected if it has the player or is due to roll over.
             Some(name) if self.boards.get(name).is_some_and(|it| it.is_affected(number, by)) => {
                 let had_rows =
                     self.write_board(name, by, |board, names, _| Ok(remove_rows(board, names)))?;
@@ -459,7 +511,8 @@ impl Leaderboard {
         Ok(Applied::PlayerRenamed(board_count))
     }
 
-    /// Gives a player's rows, and what hides them, to an id that has none.
+    /// Moves a player's rows to the id `to`, which must have none. The player's hiding moves along,
+    /// and so does a ban that keeps the scores, because both hide those rows.
     pub(super) fn move_player(&mut self, player: &str, to: &str, by: ApplyContext) {
         if let Some(hiding) = self.hidden.remove(player) {
             self.hidden.insert(to, hiding);
@@ -476,27 +529,38 @@ impl Leaderboard {
         });
     }
 
+    /// Raises the cluster's version of commands to `version`, and prepares the parts of the state
+    /// that begin with the new version.
     fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {
+        // A cluster is new if its state equals the initial one, apart from the version.
         let is_new_cluster =
             self.digest() == Self { version: self.version, ..Self::default() }.digest();
+
+        // From version 6 on, the table of idempotency keys knows up to which entry it has dropped
+        // keys, and refuses requests from before. So far that is unknown, and must be estimated.
         if !self.version.has_watermarks() {
-            // A new cluster has dropped no key, and its first requests may be under way.
+            // A new cluster has dropped no key. Its first requests may be under way, and 0 keeps
+            // them from being refused.
             self.raised_at = if is_new_cluster { LogIndex(0) } else { by.index };
             self.keys.derive_history(self.raised_at);
         }
         let may_have_unmarked_erasures = !is_new_cluster && !self.version.marks_erasures();
+        // In version 11, `staff_changes` replaces `revisions` as the record that conditions read.
         if version.has_player_tags() && !self.version.has_player_tags() {
             self.staff_changes = StaffChanges::beginning_after(by.index);
             self.revisions = Revisions::default();
         }
         self.version = self.version.max(version);
-        // The board `default` exists before any version does. Until a cluster has data, it is a new board.
+
+        // The board `default` was created before the cluster had a version. In a new cluster it
+        // gets the rules that a board created in this version would have.
         if is_new_cluster && self.version.keeps_named_seasons_apart() {
             let kept = Rules::of_new_board(self.version).named_seasons_kept;
             self.boards.change(BoardId::default().as_str(), &mut self.names, |board, _| {
                 board.rules.named_seasons_kept = kept;
             });
         }
+        // Any earlier entry may have been an erasure without a mark, so this entry counts as one.
         if may_have_unmarked_erasures {
             self.mark_erasure(by);
         }

@@ -1,4 +1,13 @@
-//! The effect of a moderator's decisions: bans, hidings, names, and corrections of a false score.
+//! The effect of a moderator's decisions: bans, hidings, display names, and corrections of a false
+//! score.
+//!
+//! A *row* is a player's score in one ranking. A hidden row is kept, but not ranked. `HiddenBy` has
+//! the three causes that can hide a row: the player is hidden, the player is banned, or this one
+//! score is hidden. The row returns when no cause is left.
+//!
+//! `by` describes the entry that makes the change, and `by.cluster` is the cluster's version of
+//! commands at that entry. `last_removal` tells the node that its disk may hold a player's name
+//! that the state no longer has.
 
 use super::Leaderboard;
 use crate::bans::Ban;
@@ -11,6 +20,8 @@ use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::{DisplayName, NameSource};
 
 impl Leaderboard {
+    /// Bans a player, so that later scores are refused. With `keeps_scores` the player's rows are
+    /// hidden, and otherwise they are removed from the open rankings.
     pub(super) fn ban(
         &mut self,
         player: &str,
@@ -18,8 +29,10 @@ impl Leaderboard {
         keeps_scores: bool,
         by: ApplyContext,
     ) -> Outcome {
+        // Bans have a time from version 7 on. A snapshot stores "no time" as 0, so 0 is no time.
         let has_time = by.cluster.records_undos_and_bans() && by.now.0 > 0;
         let time = if has_time { Some(by.now) } else { None };
+        // From version 9 on, a ban without a reason keeps the reason of the ban that it replaces.
         let reason = match (reason, self.bans.get(player)) {
             (Some(reason), _) => Some(reason.into()),
             (None, Some(earlier)) if by.cluster.has_omissions() => earlier.reason.clone(),
@@ -29,6 +42,7 @@ impl Leaderboard {
         if !has_room {
             return Err(Refusal::TooManyBans);
         }
+
         let number = self.names.number_of(player);
         let board_count = self.write_boards_of(number, by, |board, names| {
             board.ban(names, (number, player), keeps_scores, by)
@@ -42,13 +56,14 @@ impl Leaderboard {
             return Err(Refusal::NotBanned);
         }
         self.last_removal = by.index;
+        // Before version 6 there are no hidden rows.
         if by.cluster.has_moderation() {
             self.change_hiding(player, Rankings::All, by, |hidden_by| hidden_by.ban = false);
         }
         Ok(Applied::Unbanned)
     }
 
-    /// Hides a player or, without a reason, shows the player again.
+    /// Hides a player on all boards. If `reason` is `None`, shows the player again.
     pub(super) fn hide_player(
         &mut self,
         player: &str,
@@ -70,7 +85,8 @@ impl Leaderboard {
         Ok(Applied::HidingChanged(board_count))
     }
 
-    /// Hides rows of a player or, without a reason, shows them again.
+    /// Hides a player's rows on one board: in the ranking `season`, or else in all unsealed
+    /// rankings. If `reason` is `None`, shows the rows again.
     pub(super) fn hide_scores(
         &mut self,
         (board, season): (&str, Option<&str>),
@@ -79,7 +95,12 @@ impl Leaderboard {
         by: ApplyContext,
     ) -> Outcome {
         let hides = reason.is_some();
+        // Showing a row also overrules a ban that has hidden it. A current ban that keeps the
+        // scores is the exception: it hides rows in open rankings, which must show no banned
+        // player.
         let overrules_ban = !hides && !self.bans.keeps_scores_of(player);
+        // When a restore replays this on a board of the past, `now` stands still. `score_time` is
+        // the time of the entry even then.
         let time = by.score_time.unwrap_or(by.now);
         let mut changed_rows = 0;
         self.write_board(board, by, |board, names, _| {
@@ -87,6 +108,7 @@ impl Leaderboard {
                 None => Rankings::All,
                 Some(ALL_TIME_ONLY) => Rankings::AllTime,
                 Some(season) => {
+                    // This refuses a season that is missing or sealed.
                     board.unsealed_season_mut(season)?;
                     Rankings::Season(season)
                 }
@@ -111,6 +133,7 @@ impl Leaderboard {
         }
     }
 
+    /// Sets or removes a display name. With `locks`, only a moderator can change the name again.
     pub(super) fn name_player(
         &mut self,
         player: &str,
@@ -123,13 +146,15 @@ impl Leaderboard {
         Applied::DisplayNameSet(self.set_display_name(player, name, by))
     }
 
-    /// A file from the game has the very names that moderators have replaced, so their locks hold.
+    /// Sets the display names from an imported file, each with its own outcome.
     pub(super) fn import_names(&mut self, names: &[PlayerName<'_>], by: ApplyContext) -> Outcomes {
         let set_name = |&PlayerName { player, name }: &PlayerName<'_>| {
+            // A file from the game still has the very names that moderators have replaced.
             if self.has_locked_name(player) {
                 return Err(Refusal::NameLocked);
             }
-            // The file may also have a person who was erased since its scores counted.
+            // Only a player with a row gets a name. The file may list a person who was erased
+            // since, and whose name must not return.
             if !self.names.number_of(player).is_some_and(|number| self.boards.has_player(number)) {
                 return Err(Refusal::UnknownPlayer);
             }
@@ -139,6 +164,7 @@ impl Leaderboard {
         Outcomes::of_rows(names.iter().map(set_name).collect())
     }
 
+    /// Takes a false score out of several rankings of a board: out of all of them, or out of none.
     pub(super) fn correct_rows(
         &mut self,
         board: &str,
@@ -159,7 +185,8 @@ impl Leaderboard {
         Outcomes::of_rows(outcomes)
     }
 
-    /// Changes a player's rows on all boards. Returns the number of boards that have any.
+    /// Calls `change` on the causes that hide each of the player's rows, on all boards. Returns the
+    /// number of boards that have such a row.
     fn change_hiding(
         &mut self,
         player: &str,

@@ -1,4 +1,10 @@
-//! The facts about a player that belong to no board: display name and standing.
+//! The facts about a player that belong to no board: the display name, and whether the player is
+//! banned or hidden.
+//!
+//! Clients identify a player by an *id*, which is `player` in this file. The table `names` gives
+//! each id a *number*, by which rankings refer to it. A *display name* is shown in place of the id.
+//! It comes from a request, or from a *claim* in the token with which the player submits a score. A
+//! moderator can *lock* a display name, so that only a moderator can change it.
 
 use raft_state_machine::LogIndex;
 
@@ -14,10 +20,10 @@ use crate::ranking::names::{DisplayName, Matches, NameSource};
 use crate::ranking::standings::{Row, Scores};
 use crate::types::Player;
 
-/// How many rows of a ranking may expect a prize.
+/// How many of the first rows of a ranking count as winners, who may expect a prize.
 pub(super) const WINNERS: usize = 100;
 
-/// Finds the records of one player, even hidden ones.
+/// Finds the rows of one player, even hidden ones. It holds the player's number, if the id has one.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordFinder(Option<u32>);
 
@@ -33,12 +39,12 @@ impl Leaderboard {
         self.knows_player(player.as_str())
     }
 
-    /// Looks the name up once, for a walk over many rankings of this state.
+    /// Looks the id up once, for a walk over many rankings of this state.
     pub fn record_finder(&self, player: &str) -> RecordFinder {
         RecordFinder(self.names.number_of(player))
     }
 
-    /// The boards on which the player has a row, be it a hidden one, in the order of their names.
+    /// The boards on which the player has a row, even a hidden one, in the order of their names.
     pub fn boards_of(&self, player: &str) -> impl Iterator<Item = Board<'_>> + use<'_> {
         self.boards.of_player(self.names.number_of(player)).map(|board| board.view(&self.names))
     }
@@ -73,7 +79,7 @@ impl Leaderboard {
         self.bans.get(player)
     }
 
-    /// The banned players among the first hundred.
+    /// The banned players among the first hundred rows of this ranking.
     pub fn banned_winners<'a>(&self, scores: Scores<'a>) -> Vec<&'a str> {
         scores
             .rows_at(0)
@@ -88,21 +94,24 @@ impl Leaderboard {
         self.hidden.get(player)
     }
 
-    /// The hidden players in the order of their ids, after this one.
+    /// The hidden players whose ids come after `player`, in order.
     pub fn hidden_after(&self, player: &str) -> impl Iterator<Item = (&str, &Hiding)> + use<'_> {
         self.hidden.iter_after(player)
     }
 
-    /// Another player who is shown under this id as display name. A file that has names in place of ids
-    /// may mean that one. Hidden and banned players are left out, because any importer may ask.
+    /// Another player whose display name is the id `player`. An imported file that has display
+    /// names in place of ids may mean that other player.
+    ///
+    /// Hidden and banned players are left out, because any importer may ask.
     pub fn namesake_of(&self, player: &str) -> Option<&str> {
         let is_shown = |other: &str| !self.is_banned(other) && !self.hidden.contains(other);
         self.names.namesakes(player).into_iter().find(|other| *other != player && is_shown(other))
     }
 
-    /// The players with this id, or with a display name that begins so.
+    /// The player whose id is `text`, and the players whose display name begins with `text`.
     pub fn find_players<'a>(&'a self, text: &'a str) -> Matches<'a> {
-        // Whether an id is interned says nothing about its player.
+        // The table may still have the id of a player who is gone. So the search leaves out the
+        // player with this very id, and `knows_player` decides about that player.
         let id_if_other = |number| {
             let id = self.names.name_store().get(number);
             if id == text { None } else { Some(id) }
@@ -125,8 +134,8 @@ impl Leaderboard {
             || self.names.number_of(player).is_some_and(is_used)
     }
 
-    /// Lets display names follow a command that was just executed. That is no part of executing it,
-    /// because a restore executes old commands again, with the names of today.
+    /// Updates the display names after a command was executed. This is no part of `execute`,
+    /// because the restore of a board executes old commands again, on today's table of names.
     pub(super) fn update_display_names(
         &mut self,
         command: &Command<'_>,
@@ -135,8 +144,10 @@ impl Leaderboard {
     ) {
         let is_ok = outcomes.as_slice()[0].is_ok();
         match (&command.action, command.claimed_name) {
+            // A removal from all boards also removes the display name.
             (Action::RemovePlayer { board: None, player }, _) => {
                 let had_name = self.set_display_name(player, None, by);
+                // `execute` has found nothing to remove, but the display name was something.
                 if had_name && outcomes.as_slice() == [Err(Refusal::UnknownPlayer)] {
                     *outcomes = Outcomes::Single(Ok(Applied::PlayerRemoved(0)));
                 }
@@ -184,7 +195,7 @@ impl Leaderboard {
         self.names.number_of(player).is_some_and(|number| board.has_player(number))
     }
 
-    /// Returns whether that is a change.
+    /// Sets the player's display name, or removes it with `None`. Returns whether that is a change.
     pub(super) fn set_display_name(
         &mut self,
         player: &str,
@@ -196,6 +207,8 @@ impl Leaderboard {
             return false;
         }
         self.last_display_name = by.index;
+        // The node's disk still has the removed name, and the player's id may be unused from here
+        // on.
         if name.is_none() {
             self.last_removal = by.index;
             self.collector.on_player_removed();

@@ -1,20 +1,26 @@
-//! The restore of one board, as the nodes apply it. `leaderboard backup restore-board` makes the board
-//! from a backup, and uploads it in log entries. **It appears whole or not at all.**
+//! The restore of one board, as the nodes apply it. The *tool* `leaderboard backup restore-board`
+//! makes the board from a backup, and uploads it in log entries. **The board appears whole or not
+//! at all.**
 //!
-//! 1. `Begin` creates a `Staging`, which no reader sees. The index of that entry is the restore's id.
-//! 2. Each `Part` adds a piece of the board. Meanwhile the *live* board, which clients see, still takes
-//!    writes. Those that the staged board needs too are copied into its *backlog*.
-//! 3. `Finish` applies the backlog to the staged board, and looks for [conflicts](conflict). If there is
-//!    none, or the restore is forced, the staged board becomes the live one.
+//! 1. `Begin` creates a `Staging`, which no reader sees. The index of that entry is the restore's
+//!    id.
+//! 2. Each `Part` adds a piece of the *staged* board. Meanwhile the *live* board, which clients
+//!    see, still takes writes. The writes that the staged board needs too are copied into its
+//!    *backlog*.
+//! 3. `Finish` applies the backlog to the staged board, and looks for [conflicts](conflict):
+//!    effects that nobody has asked for. If there is none, or the restore is forced, the staged
+//!    board becomes the live one.
 //!
 //! So the result is as if the board had appeared at `Begin`. If the nodes end a restore early, they
-//! refuse its next step with `RestoreEnded`, and the command begins again.
+//! refuse its next step with `RestoreEnded`, and the tool begins again.
 //!
-//! Each later change that the board must keep reaches it once: the command applies the changes from
-//! before `Begin`, and the nodes apply those that arrive during the upload.
+//! The board must keep some changes that are newer than the backup, such as the erasure of a
+//! player. Each reaches it once: the tool applies the changes from before `Begin`, and the nodes
+//! apply the changes that arrive during the upload.
 //!
-//! `apply` runs these steps, so what they decide is frozen, like the rules for the backlog and the
-//! conflicts in [`v7`] and `legacy`. Only the command runs `preview`.
+//! Stored logs have these steps, so what they decide must never change. The same holds for the
+//! rules of the backlog and the conflicts: [`v7`] has them from version 7 of commands on, and
+//! `legacy` for version 6. Only the tool runs `preview`.
 
 pub mod conflict;
 mod legacy;
@@ -34,6 +40,7 @@ use crate::staging::{Mode, STAGINGS_MAX, Staging, Terms};
 use crate::types::BoardId;
 
 impl Leaderboard {
+    /// Applies one step of the restore of the board `name`. `by` describes the step's entry.
     pub(super) fn restore_board(
         &mut self,
         name: &str,
@@ -70,13 +77,15 @@ impl Leaderboard {
         by: ApplyContext,
     ) -> Outcome {
         self.check_vacant(name, mode.replaces)?;
-        // The latest restore wins, so that an interrupted command can run again at once.
+        // The latest restore wins, so that the tool can run again at once after an interruption.
         self.drop_staging(name, by);
         if self.stagings.len() >= STAGINGS_MAX {
             return Err(Refusal::TooManyBoards);
         }
         let name = BoardId::new(name).expect("it was checked when it was read");
-        // A command of version 6 reserves nothing. Without terms, the rules of `legacy` apply.
+        // The terms fix the memory that the restore may use, and the bans and hidden players with
+        // which its backlog begins. A command of version 6 reserves no memory. Its restore has no
+        // terms, and so follows the rules of `legacy`.
         let terms = reserved_bytes.map(|reserved_bytes| Terms {
             reserved_bytes,
             bans: self.bans.clone(),
@@ -100,7 +109,7 @@ impl Leaderboard {
             return Err(Refusal::RestoreEnded);
         }
         staging.last_step = by.now;
-        // The command repeats a part whose answer it has not got.
+        // The tool repeats a part if it has got no response.
         if number < staging.parts {
             return Ok(Applied::Done);
         }
@@ -113,6 +122,8 @@ impl Leaderboard {
         Ok(Applied::Done)
     }
 
+    /// Makes the staged board the live one, if all its `parts` have arrived. `is_undo` says that
+    /// the restore takes back a mistake in the log.
     fn finish_restore(
         &mut self,
         name: &str,
@@ -132,13 +143,15 @@ impl Leaderboard {
         let accepted = self.accept_staged(name, &staging, staged, is_undo, by);
         drop_in_background(staging);
         let mut board = accepted?;
+        // A board can switch how it ranks ties. A season with the same seal (the proof of its final
+        // ranks) as on the live board must rank them as it does there.
         if by.cluster.switches_ranking()
             && let Some(live) = self.boards.get(name)
         {
             board.adopt_sealed_rankings(live);
         }
 
-        // No stream may resume from before the restore.
+        // A client that follows the board's changes must not resume from before the restore.
         for (ranking, _) in board.rankings_mut() {
             ranking.start_history_at(by.index);
         }
@@ -161,23 +174,27 @@ impl Leaderboard {
         // A client may have created the board during the upload.
         self.check_vacant(name, staging.replaces)?;
         let (board, has_no_conflict) = match &staging.terms {
+            // `conclude` is in `v7`.
             Some(terms) => self.conclude(staging, terms, staged, is_undo, by),
             None => legacy::finish(self, staging, staged, by),
         };
         if has_no_conflict || staging.forces { Ok(board) } else { Err(Refusal::RestoreEnded) }
     }
 
+    /// Refuses if a live board has this name, unless the restore may replace it.
     fn check_vacant(&self, name: &str, replaces: bool) -> Result<(), Refusal> {
         if replaces || !self.boards.contains_key(name) { Ok(()) } else { Err(Refusal::BoardExists) }
     }
 
+    /// Ends the restore of this board, if there is one, and returns its staging.
     fn take_staging(&mut self, name: &str, by: ApplyContext) -> Option<Staging> {
         let staging = self.stagings.remove(name)?;
-        // The backlog may have the erasure of a player whom the parts have held until now.
+        // The backlog may erase a player whom the staged board has held until now. `last_removal`
+        // tells the node that its disk may hold a name that the state no longer has.
         if !staging.backlog().is_empty() {
             self.last_removal = by.index;
         }
-        // Some names may have been in use only on the staged board.
+        // The collector frees unused names, and some may have been in use only on the staged board.
         self.collector.on_rows_dropped(staging.board.as_ref().map_or(0, BoardState::row_count));
         Some(staging)
     }
@@ -188,7 +205,8 @@ impl Leaderboard {
         }
     }
 
-    /// Keeps what the staged boards need of a command, and ends the restores that cannot go on.
+    /// Copies a command that was just executed into the backlogs that need it, and ends the
+    /// restores that cannot go on.
     pub(super) fn update_stagings(
         &mut self,
         command: &Command<'_>,
@@ -199,7 +217,8 @@ impl Leaderboard {
             return;
         }
         let action = &command.action;
-        // A backlog has commands of version 7. It runs on one board, so there the two do the same.
+        // A backlog holds commands of version 7, which lacks `RollOverBoards`. On the backlog's
+        // single board, `RollOver` does the same: it ends the seasons that are over.
         let roll_over = Command::from(Action::RollOver);
         let deferred =
             if let Action::RollOverBoards { .. } = action { &roll_over } else { command };
@@ -210,7 +229,8 @@ impl Leaderboard {
             let goes_on = if let Action::CorrectRows { board, .. }
             | Action::Overwrite { board, .. } = *action
             {
-                // A correction is meant for the live board, as its author has read it.
+                // A correction is meant for the live board, as its author has read it. It may be
+                // wrong for the staged board, so it ends the restore.
                 let has_changed_live_board =
                     board == name.as_str() && outcomes.as_slice().iter().any(Result::is_ok);
                 !has_changed_live_board
@@ -219,7 +239,7 @@ impl Leaderboard {
             } else if let Action::RollOverBoards { boards } = action
                 && !boards.contains(&name.as_str())
             {
-                // Most parts of a midnight are about other boards, and must not fill the backlog.
+                // At midnight, many entries roll over other boards. They must not fill the backlog.
                 true
             } else if staging.terms.is_some() {
                 v7::defer(name, staging, live, deferred, outcomes, by)
@@ -227,7 +247,8 @@ impl Leaderboard {
                 let entry = (&deferred.action, outcomes);
                 legacy::defer((name, staging), sanctions, live, entry, by)
             };
-            // The restore counts as of its first step, so it must not take back a later deletion.
+
+            // The restore counts as of `Begin`, so it must not take back a later deletion.
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]
                 && action.board() == Some(name.as_str());
             if !goes_on || is_deleted || staging.exceeds_limits(by.now) {
@@ -261,15 +282,17 @@ fn is_beyond_backlog(
     by.cluster.has_overrides() && needs_version_11(action, name, staging)
 }
 
-/// Whether the action names the counterpart of the staged board's ranking, which may not be known yet.
+/// Whether the action may switch the staged board between ordinal and competition ranks, two ways
+/// to rank ties. Before the first part, the board's way is unknown, and a switch is assumed.
 fn may_switch_ranking(action: &Action<'_>, name: &BoardId, staging: &Staging) -> bool {
     let Action::SetBoard { board, rules, .. } = action else { return false };
     let Some(from) = rules.ranking.and_then(Ranking::counterpart) else { return false };
     *board == name.as_str() && staging.board.as_ref().is_none_or(|it| it.rules.ranking == from)
 }
 
-/// Whether the action changes the staged board in a way that a backlog gets wrong. That has commands
-/// of version 7, which lack `named_seasons_kept`, and let any change of `decimals` pass.
+/// Whether the action changes rules of the staged board that only version 11 handles correctly. A
+/// backlog holds commands of version 7. They lack `named_seasons_kept`, and they change `decimals`
+/// without checking that the stored scores keep their unit.
 fn needs_version_11(action: &Action<'_>, name: &BoardId, staging: &Staging) -> bool {
     let Action::SetBoard { board, rules, .. } = action else { return false };
     // Before its first part, the staged board's decimals are not known.

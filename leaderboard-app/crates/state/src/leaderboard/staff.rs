@@ -1,5 +1,13 @@
-//! Which entries are changes by staff, and so make the tags of players fail. The
-//! [conditions](super::condition) read what this file notes, so it is frozen with them.
+//! Notes which players, boards and seasons an entry of the *staff* (moderators and administrators)
+//! has changed.
+//!
+//! A moderator who reads a player gets the *player's tag*, and can make a change conditional on it.
+//! The tag fails if staff has since changed that player, or the board or season that the change
+//! names. Ordinary submissions do not make it fail. A *row's tag* is stricter: it fails whenever
+//! that one score changes.
+//!
+//! The [conditions](super::condition) read what this file notes, and stored logs have such
+//! conditions. So what this file notes must never change.
 
 use std::sync::Arc;
 
@@ -14,13 +22,14 @@ use crate::staff_changes::{StaffChange, Subject};
 /// A board before a change of its rules.
 pub(super) struct BoardBefore {
     rules: Rules,
-    /// Those that are open, and whose time is not over. The same entry may discard the others, and
-    /// begin a new season under such a name.
+    /// The open seasons whose time is not over. The entry may discard a season that is over, and
+    /// begin a new season under the same name. That name must then count as new.
     lasting_seasons: Vec<Arc<str>>,
 }
 
 impl Leaderboard {
-    /// The board whose rules the action is about to change.
+    /// The board whose rules the action is about to change; `None` for any other action, and for a
+    /// board that does not exist yet.
     pub(super) fn board_before(
         &self,
         action: &Action<'_>,
@@ -34,7 +43,8 @@ impl Leaderboard {
         Some(BoardBefore { rules: board.rules.clone(), lasting_seasons })
     }
 
-    /// Notes the players, boards and seasons that a command has just changed, other than by a submission.
+    /// Notes the players, boards and seasons that a command has just changed, other than by a
+    /// submission. `before` is what `board_before` has returned for the command.
     pub(super) fn note_staff_changes(
         &mut self,
         command: &Command<'_>,
@@ -43,11 +53,14 @@ impl Leaderboard {
         by: ApplyContext,
     ) {
         let action = &command.action;
+        // Before version 11 of commands, conditions read an older kind of record.
         if !by.cluster.has_player_tags() {
             self.note_revisions(action, outcomes.as_slice()[0], by);
             return;
         }
-        // An erasure is final even if it finds no score.
+
+        // A refused command has changed nothing. But an erasure, the removal of a player from all
+        // boards, is final even if it is refused because it finds no score.
         let is_erasure = matches!(action, Action::RemovePlayer { board: None, .. });
         if !is_erasure && !outcomes.as_slice().iter().any(Result::is_ok) {
             return;
@@ -57,14 +70,17 @@ impl Leaderboard {
                 self.note_staff_change(Subject::Player(player), by);
                 self.note_staff_change(Subject::Player(to), by);
             }
-            // Only a moderator has this override. The game's server sets names too.
+            // The game's server sets names too, and is not staff. Only a moderator's command has
+            // this override.
             Action::SetDisplayName { .. } if !command.overrides.replaces_locked_name => {}
-            // A game's server with an administrator's key may send the same name at each login.
+            // The name is the same as before. A game's server with an administrator's key has the
+            // override, and may send the name at each login.
             Action::SetDisplayName { .. }
                 if outcomes.as_slice() == [Ok(Applied::DisplayNameSet(false))] => {}
             Action::DeleteBoard { board } | Action::Overwrite { board, .. } => {
                 self.note_staff_change(Subject::Board(board), by);
             }
+            // Only the last step of a restore has this outcome, and replaces the board.
             Action::Restore { board, .. } if outcomes.as_slice() == [Ok(Applied::BoardCreated)] => {
                 self.note_staff_change(Subject::Board(board), by);
             }
@@ -76,6 +92,7 @@ impl Leaderboard {
                 self.note_staff_change(Subject::AllBoards, by);
             }
             _ => {
+                // Only actions of the staff have a `player()`; submissions do not.
                 if let Some(player) = action.player() {
                     self.note_staff_change(Subject::Player(player), by);
                 }
@@ -83,7 +100,8 @@ impl Leaderboard {
         }
     }
 
-    /// Notes a change of rules or seasons after which a row may not be the one that a moderator saw.
+    /// Notes a change of rules or seasons, if afterwards a row may not be the one that a moderator
+    /// saw. `before` is `None` unless the rules of an existing board were changed.
     fn note_rules_or_season_change(
         &mut self,
         name: &str,
@@ -96,10 +114,11 @@ impl Leaderboard {
         let mut rules_affect_rows = false;
         let mut new_seasons = Vec::new();
         if let Some(BoardBefore { rules, lasting_seasons }) = before {
-            // While it had a capacity, submissions may have dropped rows. From now on, a subtraction
-            // no longer needs the row's tag, which would notice that.
+            // On a board with a capacity, submissions can drop a row, so a subtraction from a score
+            // needs the row's tag. Without the capacity, the player's tag is enough. A player's tag
+            // from before must therefore fail: the row may have been dropped since.
             let loses_capacity = rules.capacity.is_some() && board.rules.capacity.is_none();
-            // The same number now means another score.
+            // With other decimals, the same stored number means another score.
             let changes_unit = rules.decimals != board.rules.decimals;
             // A new calendar can move rows into another day.
             let changes_calendar = !rules.has_same_calendar(&board.rules);
@@ -112,6 +131,7 @@ impl Leaderboard {
         if has_dropped_rows || rules_affect_rows {
             self.note_staff_change(Subject::Board(name), by);
         }
+        // A new season may have the name of an earlier season that the moderator saw.
         for season in &new_seasons {
             self.note_staff_change(Subject::Season { board: name, season }, by);
         }

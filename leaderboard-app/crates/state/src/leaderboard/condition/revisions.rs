@@ -1,8 +1,10 @@
-//! When staff last changed a player's scores or id, as a cluster notes it in version 10 of commands.
-//! It is frozen, like the conditions in `v10.rs` that read it.
+//! When staff last changed a player's scores or id, as a cluster notes it in version 10 of
+//! commands. The conditions in `v10.rs` read this table to refuse a change that rests on an
+//! outdated read. Stored logs have such conditions, so what the table answers must never change.
 //!
-//! Topics share a fixed number of slots by their hash, so the table is bounded and has no names.
-//! Another topic in the same slot can make a condition fail without need, but never hold.
+//! A *topic* is what was changed. Topics share a fixed number of *slots* by their hash, so the
+//! table is bounded and holds no names. If two topics share a slot, a condition may fail without
+//! need. It can never hold wrongly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +22,9 @@ const SLOT_BYTES: usize = 20;
 /// The subject of a change by staff.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Topic<'a> {
-    /// The owner of this id.
+    /// Which person has this id. A rename or an erasure changes that.
     Id(&'a str),
-    /// Scores of one player or of all, on one board or on all.
+    /// The scores of a player on a board. `None` stands for all boards, or for all players.
     Scores { board: Option<&'a str>, player: Option<&'a str> },
 }
 
@@ -47,7 +49,7 @@ pub(crate) struct Revisions {
 }
 
 impl Revisions {
-    /// 0 if there is no such entry.
+    /// The last entry that changed the topic, or another topic in its slot; 0 if there is none.
     pub(crate) fn last(&self, topic: Topic<'_>) -> LogIndex {
         self.slots.get(&topic.slot()).copied().unwrap_or_default()
     }
@@ -77,6 +79,7 @@ impl Revisions {
     }
 }
 
+/// Encodes a used slot, for snapshots and for the digest.
 pub(crate) fn put_slot(bytes: &mut Vec<u8>, slot: u16, index: LogIndex) {
     codec::put_varint(bytes, slot.into());
     bytes.put_u64_le(index.0);

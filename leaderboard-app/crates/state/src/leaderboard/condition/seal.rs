@@ -1,5 +1,8 @@
-//! The facts on which a seal rests. A review gives their digest as `seal_etag`, and `apply` compares
-//! it, so **what it covers must never change**.
+//! The facts on which a moderator decides to *seal* a season, which makes its ranks final.
+//!
+//! The moderator's review of the season returns the digest of these facts as `seal_etag`. A request
+//! to seal can carry that digest, and is refused if the facts have changed. Stored logs have such
+//! requests, so **what the digest covers must never change**.
 
 use bytes::BufMut as _;
 
@@ -22,6 +25,8 @@ impl Leaderboard {
             let is_hidden = row.hidden_by.any();
             codec::put_short_string(&mut bytes, row.player);
             bytes.put_i64_le(row.place.score.get());
+            // For a hidden row, only the player and the score count. Its rank and ban are written
+            // as 0.
             bytes.put_u64_le(if is_hidden { 0 } else { row.rank });
             bytes.put_u8((!is_hidden && self.is_banned(row.player)).into());
         }

@@ -1,8 +1,13 @@
 //! The conditions of a cluster up to version 10 of commands. **What this file decides must never
 //! change**: stored logs have such conditions, and every node must reach the same state from them.
 //!
-//! In version 10, each kind of a moderator's decision has its own entity tag: the digest of the facts
-//! on which that decision rests. `apply` makes the change only if they still have that digest.
+//! In version 10, each kind of a moderator's decision has its own *tag* (an HTTP entity tag): the
+//! digest of the *facts* on which that decision rests. The moderator reads the tag, and sends it
+//! with the change. `apply` makes the change only if the facts still have that digest.
+//!
+//! A *row* is a player's score in one ranking. A hidden row *returns* to the ranks when its ban or
+//! hiding is lifted. On a board with a `capacity`, that can drop the last row. The state's
+//! `revisions` tell which entry of the staff last changed a player's id or scores.
 
 use bytes::BufMut as _;
 use raft_state_machine::{LogIndex, Timestamp};
@@ -18,16 +23,18 @@ use crate::log::condition::Condition;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::rules::Operator;
 
-/// The digests of the facts in one state.
+/// Computes the tags in one state. Each kind of tag begins with its own letter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
     state: &'a Leaderboard,
-    /// The time of the entry that compares them. It may end or seal a season before its own change.
+    /// The time of the entry that checks a tag; `None` for a reader. That entry may end or seal a
+    /// season before it makes its own change.
     now: Option<Timestamp>,
 }
 
 impl<'a> Facts<'a> {
-    /// For a ban that keeps the scores, and for lifting a ban: the ban, and what would return.
+    /// The tag for a ban that keeps the scores, and for lifting a ban. It covers the current ban,
+    /// and the rows that would return without it.
     pub(super) fn ban(self, player: &str) -> Digest {
         let mut bytes = self.about(b'b', player);
         if let Some(ban) = self.state.ban_of(player) {
@@ -37,7 +44,9 @@ impl<'a> Facts<'a> {
         digest_of(&bytes)
     }
 
-    /// For a ban that deletes the scores: the ban, the rankings, and what staff have made of the rows.
+    /// The tag for a ban that deletes the scores. It covers the current ban, the rankings that have
+    /// the player, and the staff's last correction on each board. It does not cover the scores, so
+    /// the player's submissions to those rankings leave it valid.
     pub(super) fn deletion(self, player: &str) -> Digest {
         let mut bytes = self.about(b'd', player);
         bytes.put_u8(self.state.is_banned(player).into());
@@ -46,6 +55,8 @@ impl<'a> Facts<'a> {
             let RankingOf { board, season } = ranking;
             put_ranking(&mut bytes, ranking);
             bytes.put_u64_le(self.last_correction(board, player).0);
+            // The ban removes the row from an open ranking, but only hides it in a season that
+            // waits for its automatic seal. So the stage of the season is one of the facts.
             bytes.put_u8(season.is_none_or(Season::is_open).into());
             bytes.put_u8(season.and_then(|it| board.seal_time(it)).is_some().into());
             bytes.put_u8(self.is_due(ranking).into());
@@ -53,7 +64,8 @@ impl<'a> Facts<'a> {
         digest_of(&bytes)
     }
 
-    /// For hiding and unhiding a player: the hiding, and what would return.
+    /// The tag for hiding and unhiding a player. It covers the current hiding, and the rows that
+    /// would return without it.
     pub(super) fn hiding(self, player: &str) -> Digest {
         let mut bytes = self.about(b'h', player);
         if let Some(hiding) = self.state.hiding_of(player) {
@@ -63,23 +75,26 @@ impl<'a> Facts<'a> {
         digest_of(&bytes)
     }
 
-    /// For setting and removing a display name.
+    /// The tag for setting and removing a display name.
     pub(super) fn name(self, player: &str) -> Digest {
         let mut bytes = self.about(b'n', player);
         codec::put_short_string(&mut bytes, self.state.display_name(player).unwrap_or_default());
         digest_of(&bytes)
     }
 
-    /// For hiding and unhiding one row.
+    /// The tag for hiding and unhiding one row.
     pub(super) fn score_hiding(self, ranking: RankingOf<'_>, player: &str) -> Digest {
-        // Unhiding also overrules a ban, unless that keeps the scores.
+        // Unhiding a row also overrules a ban, unless the ban keeps the scores.
         let mut bytes = vec![b'r', self.state.bans.keeps_scores_of(player).into()];
         self.put_row(&mut bytes, ranking, player);
         digest_of(&bytes)
     }
 
-    /// For subtracting from a row of a board that sums: what staff have made of it. New points leave
-    /// the false ones in the row, unless a `capacity` has dropped it in between.
+    /// The tag for subtracting false points from a row; `None` unless the board sums its scores.
+    ///
+    /// It covers the staff's last correction, but not the score: after new points, the false points
+    /// are still in the row. On a board with a `capacity` it covers the score too, because the row
+    /// may have been dropped and earned again.
     pub(super) fn subtraction(self, ranking: RankingOf<'_>, player: &str) -> Option<Digest> {
         let rules = ranking.board.rules();
         if rules.operator != Operator::Sum {
@@ -87,7 +102,8 @@ impl<'a> Facts<'a> {
         }
         let mut bytes = self.about(b's', player);
         put_ranking(&mut bytes, ranking);
-        bytes.put_u64_le(ranking.season.map_or(0, |it| it.from().0)); // A name can come back.
+        // A new season may take the name of a discarded one. The start tells them apart.
+        bytes.put_u64_le(ranking.season.map_or(0, |it| it.from().0));
         bytes.put_u64_le(self.last_correction(ranking.board, player).0);
         if rules.capacity.is_some() {
             bytes.put_u128_le(ranking.scores().score_digest(player).get());
@@ -95,7 +111,7 @@ impl<'a> Facts<'a> {
         Some(digest_of(&bytes))
     }
 
-    /// The start of the facts about whoever has this id.
+    /// The first bytes of the facts about a player. They change if the id passes to another person.
     fn about(self, kind: u8, player: &str) -> Vec<u8> {
         // A tag from before the state had revisions must not match.
         let mut bytes = vec![kind, self.state.version.has_facts().into()];
@@ -104,30 +120,34 @@ impl<'a> Facts<'a> {
         bytes
     }
 
-    /// Appends a row, what hides it, and whether its return would drop nobody, itself or another.
+    /// Appends the player's row, the causes that hide it, and what its return would do.
     fn put_row(self, bytes: &mut Vec<u8>, ranking: RankingOf<'_>, player: &str) {
         let scores = ranking.scores();
         bytes.put_u128_le(scores.score_digest(player).get());
         scores.any_row_of(player).map_or_default(|it| it.hidden_by).encode_into(bytes);
         let dropped = ranking.board.dropped_by_return(ranking.season, player);
+        // The return would drop no row (0), this very row (1), or another player's row (2).
         bytes.put_u8(dropped.map_or(0, |row| if row.player == player { 1 } else { 2 }));
         bytes.put_u8(self.is_due(ranking).into());
     }
 
-    /// Whether the entry would end or seal the season first.
+    /// Whether the entry that checks the tag would first end or seal the season. For a reader this
+    /// is false, so a tag that covers it fails in such an entry.
     fn is_due(self, RankingOf { board, season }: RankingOf<'_>) -> bool {
         let next =
             season.and_then(|it| if it.is_open() { it.until() } else { board.seal_time(it) });
         next.zip(self.now).is_some_and(|(next, now)| next <= now)
     }
 
+    /// The last entry in which staff changed the player's scores on this board: for this player and
+    /// board, for the whole board, or for the player on all boards.
     fn last_correction(self, board: Board<'_>, player: &str) -> LogIndex {
         let (board, player) = (Some(board.id().as_str()), Some(player));
         let last = |board, player| self.state.revisions.last(Topic::Scores { board, player });
         last(board, player).max(last(board, None)).max(last(None, player))
     }
 
-    /// Those in which the player has a row.
+    /// The unsealed rankings in which the player has a row, even a hidden one.
     fn unsealed_rankings(self, player: &str) -> impl Iterator<Item = RankingOf<'a>> + use<'a> {
         let finder = self.state.record_finder(player);
         self.state
@@ -157,6 +177,8 @@ impl<'a> Facts<'a> {
         if found == expected { Ok(()) } else { Err(Refusal::ConditionFailed) }
     }
 
+    /// Checks one row of a correction, if the row has a tag. That may be the digest of the row or,
+    /// for a subtraction, the tag from `subtraction`.
     fn check_row(self, board: &str, player: &str, row: &RowCorrection<'_>) -> Result<(), Refusal> {
         let Some(expected) = row.expected else { return Ok(()) };
         let ranking = self.state.find_unsealed_ranking(board, row.season)?;
@@ -186,6 +208,7 @@ impl Leaderboard {
         Facts { state: self, now: None }
     }
 
+    /// Checks the condition of a command, and those of the rows of a correction.
     pub(super) fn check_condition_of_version_10(
         &self,
         command: &Command<'_>,
@@ -198,6 +221,7 @@ impl Leaderboard {
             }
             // This state has not noted the changes that such a condition is about.
             Condition::Facts(_) | Condition::Unchanged(_) => return Err(Refusal::ConditionFailed),
+            // The last step below checks these, against the digest of the board or of a row.
             Condition::Always | Condition::Exists | Condition::OneOf(_) => {}
         }
         if let Action::CorrectRows { board, player, rows } = &command.action {
@@ -207,14 +231,16 @@ impl Leaderboard {
         holds.ok_or(Refusal::ConditionFailed)
     }
 
-    /// Whether the command sets a score, and its condition names the row that it would replace.
+    /// Whether the command sets a score, and its condition lists the digest of the row that it
+    /// would replace. That is possible from version 6 on.
     fn score_matches(&self, command: &Command<'_>, by: ApplyContext) -> bool {
         let Action::SetScore { board, season, score, .. } = command.action else { return false };
         let scores =
             self.boards.get(board).map(|it| it.view(&self.names)).and_then(|board| match season {
                 None => Some(board.all_time()),
                 Some(name) => {
-                    // The alias of a season that is about to end would come to mean the next one.
+                    // The entry first ends a season whose time is over. An alias such as `week`
+                    // would then mean the next season, so it does not match.
                     let stays = |it: &Season<'_>| {
                         it.name() == name || it.until().is_none_or(|end| end > by.now)
                     };
@@ -232,6 +258,7 @@ impl Leaderboard {
         outcome: Outcome,
         by: ApplyContext,
     ) {
+        // A refused action has changed nothing, and before version 10 there are no revisions.
         let (Ok(applied), true) = (outcome, by.cluster.has_facts()) else { return };
         let scores = || Topic::Scores { board: action.board(), player: action.player() };
         let mut note = |topic| self.revisions.note(topic, by.index);
@@ -246,6 +273,7 @@ impl Leaderboard {
             | Action::RemovePlayer { .. }
             | Action::RemoveFromSeason { .. }
             | Action::Ban { keeps_scores: false, .. } => note(scores()),
+            // Of the steps of a restore, only the last creates the board.
             Action::DeleteBoard { .. } | Action::Restore { .. }
                 if matches!(applied, Applied::BoardCreated | Applied::BoardDeleted) =>
             {

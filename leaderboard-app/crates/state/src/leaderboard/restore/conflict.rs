@@ -1,29 +1,36 @@
 //! The conflicts of a restore: what it would do that nobody has asked for.
 //!
-//! The frozen rules in `v7.rs` compare conflicts, so which ones are equal must never change.
+//! The *first run* is the log as the cluster has applied it. A restore executes the same actions
+//! again on the restored board, in a *second run*, where they may have another effect. A *seal*
+//! makes the ranks of a season final.
+//!
+//! The rules in `v7.rs` compare conflicts, and stored logs depend on those rules. So which
+//! conflicts are equal must never change.
 
 use crate::log::command::Action;
 
 /// What a restore would do that nobody has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Harm {
-    /// A seal would change or go.
+    /// A seal would change or disappear.
     SealChanged,
     /// A season would be sealed with ranks that the cluster has never sealed.
     SealUnreviewed,
     /// A hidden or banned player would be ranked.
     Shown,
-    /// The second run refuses a score or a change that has counted.
+    /// The second run refuses a score or a change that the first run has accepted.
     Refused,
-    /// Scores were for a season that is not open in the second run. They count in the open rankings.
+    /// Scores were for a season that is not open in the second run. They count in the open rankings
+    /// instead.
     SeasonClosed,
-    /// A correction meets another score than the one for which it was made.
+    /// A correction finds another score than the one for which it was made.
     Corrected,
     /// A change was made on a condition that fails in the second run.
     Conditional,
-    /// A player goes, because another one has got the id.
+    /// A player is removed, because another player was renamed to that id.
     Displaced,
-    /// Scores would get another unit, because the two runs differ in `decimals`, or in when those change.
+    /// Scores would get another unit, because the two runs differ in the board's `decimals`, or in
+    /// the moment at which the `decimals` change.
     Reinterpreted,
 }
 
@@ -44,6 +51,8 @@ impl Conflict {
         Self { harm, player: player.map(str::to_owned), season: season.map(str::to_owned) }
     }
 
+    /// A conflict about the player and the season that the action names. Of several scores, the
+    /// first gives the player.
     pub(super) fn of_action(harm: Harm, action: &Action<'_>) -> Self {
         let season = match *action {
             Action::ChangeSeason { season, .. } | Action::RemoveFromSeason { season, .. } => {

@@ -1,9 +1,17 @@
-//! The part of a restore that only the command runs: it follows the log up to the present, to make
-//! the board and to name its conflicts. `apply` calls nothing here, so this may change in any release.
+//! The part of a restore that only the *tool* `backup restore-board` runs. The tool follows the log
+//! from a backup up to the present, to make the board and to find its *conflicts*: effects that
+//! nobody has asked for. `apply` calls nothing here, so this file may change in any release.
 //!
-//! The command replays the log on a whole state: the first run, `first`. [`Rerun::fork`] copies one board
-//! from it. For each later entry, the command calls [`Rerun::follow`], or [`Rerun::skip`] for a mistake.
-//! [`Rerun::settle`] gives the result, and [`Settled::parts`] the upload. [`v7`](super::v7) has the terms.
+//! 1. The tool replays the log on a whole state, as the cluster did. That is the *first run*,
+//!    `first`. Its board is the *live* board. An action has *counted* if it took effect there.
+//! 2. [`Rerun::fork`] copies one board from that state into a *second run*.
+//! 3. For each later entry, the tool calls [`Rerun::follow`], or [`Rerun::skip`] if the entry is a
+//!    mistake that the restore shall *undo*.
+//! 4. [`Rerun::settle`] gives the resulting board, and [`Settled::parts`] the parts to upload.
+//!
+//! A second run that *merges* follows the later scores too. Otherwise its board is a *board of the
+//! past*, which follows only removals, renames, and changes of what is hidden. A *row* is a
+//! player's score in one ranking. A *seal* makes the ranks of a season final.
 
 use raft_state_machine::{LogIndex, Timestamp};
 
@@ -26,7 +34,7 @@ use crate::types::{BoardId, Score};
 use crate::version::Version;
 
 impl Rerun {
-    /// Begins where the first run is, which need not have the board yet.
+    /// Begins a second run from the current state of the first run. The board need not exist yet.
     #[must_use]
     pub fn fork(first: &Leaderboard, id: &BoardId, merges: bool) -> Self {
         let board = first.boards.get(id).cloned();
@@ -45,21 +53,23 @@ impl Rerun {
         self.state.board(&self.id)
     }
 
-    /// A copy of the board under the bans and hidden players of the first run.
+    /// A copy of the board, with the bans and hidden players of the first run applied to it. `None`
+    /// if the second run has no board.
     #[must_use]
     pub fn settle(&self, first: &Leaderboard, entry: EntryId) -> Option<Settled<'_>> {
         let mut board = self.state.boards.get(&self.id)?.clone();
         if self.merges
             && let Some(live) = first.boards.get(&self.id)
         {
-            board.created = live.created; // The keys of the latest imports derive from it.
+            // The idempotency keys of the latest imports derive from this index.
+            board.created = live.created;
         }
         let mut settled = Settled::new(board, &self.state.names);
         settled.impose(&self.state.bans, &first.bans, &first.hidden, first.context_at(entry));
         Some(settled)
     }
 
-    /// Takes over the bans and hidden players of the first run, after a part of the log that is missing.
+    /// Takes over the bans and hidden players of the first run, after a gap in the log.
     pub fn resynchronize(&mut self, first: &Leaderboard, entry: EntryId) -> Vec<Conflict> {
         let mut conflicts = Vec::new();
         if let Some(mut settled) = self.settle(first, entry) {
@@ -73,25 +83,27 @@ impl Rerun {
         conflicts
     }
 
-    /// Leaves out an entry that the first run has just applied. Its time passes all the same.
+    /// Leaves out an entry that the first run has just applied. Time advances to that entry anyway.
     pub fn skip(&mut self, first: &Leaderboard, entry: EntryId) {
         self.pass_time(first, entry);
     }
 
-    /// Ends the seasons that are over. The leader logs no `RollOver` for a board that only the second run has,
-    /// so each entry must do that, also one that concerns no board.
+    /// Ends the seasons that are over. Every entry must do this, even if it concerns no board: the
+    /// leader logs no `RollOver` for a board that only the second run has.
     fn pass_time(&mut self, first: &Leaderboard, entry: EntryId) {
         let by = self.context(first, entry);
-        // A season that is over ends at the first entry that concerns its board. Both runs must end it
-        // at the same entry, so the second waits for the first.
+        // A season whose time is over ends only at the next entry that concerns its board. Both
+        // runs must end it at the same entry, so the second run waits for the first.
         let is_live_up_to_date =
             first.boards.get(&self.id).is_none_or(|live| live.next_season_deadline() > by.now);
         if is_live_up_to_date {
+            // An empty write is enough, because every write first ends the seasons that are over.
             let _ = self.state.write_board(self.id.as_str(), by, |_, _, _| Ok(()));
         }
     }
 
-    /// Follows an entry that the first run has just applied, with this response.
+    /// Follows an entry that the first run has just applied, with this response. Returns the
+    /// conflicts that the entry causes.
     pub fn follow(
         &mut self,
         first: &Leaderboard,
@@ -105,6 +117,7 @@ impl Rerun {
             self.pass_time(first, entry);
             return conflicts;
         }
+
         let live = first.boards.get(&self.id);
         let counted =
             counted_part(&self.id, self.merges, live, &command.action, &response.outcomes);
@@ -120,6 +133,7 @@ impl Rerun {
         } else {
             None
         };
+
         if let Action::CorrectRows { player, rows, .. } = &action {
             let mut conflicts = Vec::new();
             for (row, &first_outcome) in rows.iter().zip(response.outcomes.as_slice()) {
@@ -130,20 +144,24 @@ impl Rerun {
             self.pass_time(first, entry);
             return conflicts;
         }
+
         if let Action::RenamePlayer { player, .. } = action
             && !self.merges
             && first.bans.contains(player)
         {
-            // Before version 8 of commands, the ban stays with the old id, and would not find the rows later.
+            // A board of the past gets its bans only at the end. But before version 8 of commands,
+            // a ban stays with the old id, and would not find the renamed rows then.
             self.state.execute(&Action::plain_ban(player), *version, by);
         }
-        // The client's condition has held in the first run. For a correction, the scores are compared below.
+        // The client's condition (`If-Match`) has held in the first run, and should hold here too.
+        // For `SetScore`, the replaced scores are compared below instead.
         let condition_fails = self.merges
             && action.board().is_some()
             && !matches!(action, Action::SetScore { .. })
             && !self.state.digest_condition_holds(command, by);
         let (outcome, mut conflicts) = self.redo(&action, *version, by);
         self.pass_time(first, entry);
+
         conflicts.extend(reinterpreted);
         if condition_fails {
             conflicts.push(Conflict::of_action(Harm::Conditional, &action));
@@ -156,7 +174,7 @@ impl Rerun {
         conflicts
     }
 
-    /// Follows each row of an overwrite that has counted, as the new score that it was in the first run.
+    /// Follows an overwrite of several rows. Each row that has counted becomes a `SetScore`.
     fn follow_overwrite(
         &mut self,
         first: &Leaderboard,
@@ -189,8 +207,11 @@ impl Rerun {
         conflicts
     }
 
-    /// Follows one row of a correction, as the removal or the new score that it was in the first run.
-    /// A subtraction is never repeated: the second run may lack the false points already.
+    /// Follows one row of a correction, which takes a false score out of a ranking.
+    ///
+    /// The row gets the result that it had in the first run: its removal, or its new score. A
+    /// subtraction is never simply repeated, because the second run may lack the false points
+    /// already.
     fn follow_row(
         &mut self,
         player: &str,
@@ -207,13 +228,15 @@ impl Rerun {
         let id = self.id.clone();
         let season = season_unless_all_time(row.season);
         let found = self.score_in_second_run(season, player);
-        // Only removals reach a board of the past, and there another score is not the false one.
+        // A board of the past follows only removals, and only if it has that very score.
         let removes_false_score = wanted.is_none() && found == false_score;
         if !self.merges && !removes_false_score {
             return None;
         }
+
         let board = id.as_str();
         let action = match (found, wanted) {
+            // The row is gone already.
             (None, None) => return None,
             (None, Some(score)) => {
                 let score = Submission { player, score, metadata: None };
@@ -224,9 +247,11 @@ impl Rerun {
                 Action::CorrectRows { board, player, rows: vec![RowCorrection { change, ..*row }] }
             }
         };
+
         let (outcome, _) = self.redo(&action, version, by);
         let harm = match outcome {
             Err(_) => Harm::Refused,
+            // The correction has replaced a score that its author never saw.
             Ok(_) if found != false_score && found != wanted => Harm::Corrected,
             Ok(_) => return None,
         };
@@ -241,6 +266,7 @@ impl Rerun {
     }
 
     /// Whether following this action would give scores a unit that nobody has chosen for them.
+    /// Scores are stored as whole numbers, and the board's `decimals` give them their unit.
     fn gets_other_unit(
         &self,
         first: &Leaderboard,
@@ -252,7 +278,9 @@ impl Rerun {
         let has_other_decimals = own.rules().decimals != live.rules().decimals;
         match action {
             Action::SetBoard { rules, .. } => {
-                // Before version 11 no request could agree, so a change of a board with scores counts as meant.
+                // A new unit is meant if the request has agreed to it, and the live board has
+                // scores to which that applies. Before version 11 a request had no way to agree, so
+                // its agreement is assumed.
                 let has_agreed = overrides.reinterprets_scores || !first.version.has_overrides();
                 let is_meant = has_agreed && live.has_rows();
                 !is_meant && own.would_reinterpret_scores(rules)
@@ -266,6 +294,7 @@ impl Rerun {
         }
     }
 
+    /// Whether the second run executes an action that has counted in the first run.
     fn should_follow(&self, action: &Action<'_>, response: &Response) -> bool {
         // A repeated request gets its first answer again, and changes nothing.
         if response.replayed {
@@ -275,7 +304,8 @@ impl Rerun {
             return reaches_the_past(action) || matches!(action, Action::CorrectRows { .. });
         }
         match response.outcome() {
-            // If a deletion was left out, the board that has stayed stands for the new one.
+            // If the board's deletion was skipped, the second run still has the old board. That
+            // board takes the place of the new one.
             Ok(Applied::BoardCreated) => self.board().is_none(),
             _ => true,
         }
@@ -288,8 +318,8 @@ impl Rerun {
         });
     }
 
-    /// Follows an entry whose outcome is not known: only a removal counts, because an erased player must
-    /// not come back.
+    /// Follows an entry whose outcome in the first run is not known. Only a removal is executed,
+    /// because an erased player must not come back.
     pub fn follow_undecided(&mut self, entry: EntryId, logged: &Logged<'_>) {
         if let action @ Action::RemovePlayer { .. } = &logged.command.action {
             let by = ApplyContext::new(LogIndex(entry.index), Timestamp(0), Version::V6);
@@ -297,13 +327,15 @@ impl Rerun {
         }
     }
 
+    /// The index, time and version with which the second run executes this entry.
     fn context(&self, first: &Leaderboard, entry: EntryId) -> ApplyContext {
         let by = first.context_at(entry);
         if self.merges {
             // Nobody can review a deleted board, so its automatic seals wait.
             ApplyContext { holds_seals: !first.boards.contains_key(&self.id), ..by }
         } else {
-            // Time stands still, or a season could end before the banned players have left it.
+            // On a board of the past, time stands still. Otherwise a season could end before the
+            // banned players have left it.
             ApplyContext { now: Timestamp(0), ..by }
         }
     }
@@ -325,8 +357,11 @@ fn change_to_reach(wanted: Option<Score>, found: Score, original: RowChange) -> 
     }
 }
 
-/// Gives each sealed season the seal of `live`, if the ranks and scores are the same. A seal's digest
-/// also covers the number of changes, so an undo would otherwise change the seal of an unchanged result.
+/// Gives each sealed season of `board` the seal that it has on `live`, if the ranks and scores are
+/// the same. Only seals up to the log index `through` count.
+///
+/// A seal's digest also covers the number of changes. So an undo would otherwise change the seal of
+/// a result that has stayed the same.
 fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u64) {
     fn ranks(season: Season<'_>) -> impl Iterator<Item = (u64, Option<&str>, i64)> {
         season.scores().rows_at(0).map(|row| (row.rank, row.name(), row.place.score.get()))
@@ -340,7 +375,8 @@ fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u
         if !is_same_season || !is_sealed_in_time || is_alike {
             continue;
         }
-        // The undo of a switch of the ranking does not reach what was sealed since.
+        // The season also takes over how `live` ranks ties. If the undo takes back a switch of that
+        // rule, a season that was sealed since the switch stays as it was sealed.
         let mut kept = SeasonState { seal: other.seal(), ..SeasonState::clone(own) };
         kept.standings.switch_ranking(other.scores().ranking());
         if ranks(other).eq(ranks(Season::new(&kept, names))) {
@@ -349,7 +385,7 @@ fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u
     }
 }
 
-/// Whether a correction overwrites another score in the second run than the one that its author saw.
+/// Whether a correction replaces another score in the second run than its author saw in the first.
 fn corrects_another_row(first: Outcome, second: Outcome) -> bool {
     let receipt = |outcome| match outcome {
         Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) => Some(receipt),
@@ -362,7 +398,7 @@ fn corrects_another_row(first: Outcome, second: Outcome) -> bool {
 }
 
 impl Conflict {
-    /// That a hidden row would be ranked.
+    /// The conflict that a hidden row would be ranked.
     #[must_use]
     pub fn shown(player: &str, season: Option<&str>) -> Self {
         Self::new(Harm::Shown, Some(player), season)
@@ -390,7 +426,8 @@ impl Settled<'_> {
         std::mem::take(&mut self.conflicts)
     }
 
-    /// Takes each seal that `live` has got up to the entry `through` for the same ranks and scores.
+    /// Takes over the seals of `live` for the seasons that have the same ranks and scores. Only
+    /// seals up to the log index `through` count.
     pub fn keep_seals(&mut self, live: Board<'_>, through: u64) {
         keep_seals(&mut self.board, self.names, live, through);
     }
@@ -401,8 +438,10 @@ impl Settled<'_> {
         staging::parts(&self.board, self.names, name)
     }
 
-    /// Applies the bans and hidden players of a cluster whose log the board has not followed. Nothing
-    /// would ever lift a ban that the cluster does not have, so its rows are shown.
+    /// Applies the bans and hidden players of a cluster whose log the board has not followed.
+    ///
+    /// The board may hide rows because of a ban that this cluster does not have. Nobody could ever
+    /// lift that ban, so those rows are shown, and reported as conflicts.
     pub fn move_to(&mut self, cluster: &Leaderboard, entry: EntryId) {
         let Leaderboard { bans, hidden, .. } = cluster;
         let by = cluster.context_at(entry);

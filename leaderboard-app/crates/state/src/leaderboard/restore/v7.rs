@@ -1,16 +1,23 @@
-//! The rules of restores that began in version 7 of commands. **What they decide must never change**:
-//! `apply` runs them, logs and snapshots of release 0.1.3 have such restores, and every node must
-//! reach the same state from them. Another decision needs a new version of commands, and a new file.
+//! The rules of restores that began in version 7 of commands. **What they decide must never
+//! change**: `apply` runs them, logs and snapshots of release 0.1.3 have such restores, and every
+//! node must reach the same state from them. Another decision needs a new version of commands, and
+//! a new file.
 //!
-//! That holds although the command's preview calls them too: mend a preview in `preview.rs`.
-//! `pinned_tests.rs` replays logs of that release, and fails if a decision differs.
+//! The *tool* `backup restore-board` calls these rules too, for its preview. To mend a preview,
+//! change `preview.rs`. `pinned_tests.rs` replays logs of release 0.1.3, and fails if a decision
+//! differs.
 //!
-//! The *first run* is the log as the cluster has applied it. During the upload, `defer` copies what
-//! has counted there into the backlog. At the last step, `Leaderboard::conclude` executes the backlog
-//! on the staged board in a *second run* ([`rerun`]), and compares the two results ([`settled`]).
+//! The tool uploads a *staged* board, while the *live* board still takes writes. The *first run* is
+//! the log as the cluster has applied it, and an action has *counted* if it took effect there.
+//! During the upload, `defer` copies what has counted into the staged board's *backlog*. At the
+//! last step, `Leaderboard::conclude` executes the backlog on the staged board in a *second run*
+//! ([`rerun`]), and compares the result with the live board ([`settled`]). A *conflict* is an
+//! effect that nobody has asked for, such as a change of a *seal*, which makes a season's ranks
+//! final.
 //!
-//! A restore that *merges*, such as an undo, keeps the later scores. Any other restores a *board of the
-//! past*, which gets no later score, but must not bring back a player who was removed or hidden since.
+//! A restore that *merges* keeps the later scores. An *undo*, which takes back a mistake in the
+//! log, is such a restore. Any other restores a *board of the past*. That board gets no later
+//! score, but must not bring back a player who was removed or hidden since.
 
 pub mod rerun;
 pub mod settled;
@@ -34,7 +41,8 @@ use crate::staging::{Staging, Terms};
 use crate::types::BoardId;
 use crate::version::Version;
 
-/// Keeps what the staged board needs of a command. Returns false if the restore must end.
+/// Adds to the backlog what the staged board needs of a command that was just executed. Returns
+/// false if the restore must end.
 pub(super) fn defer(
     name: &BoardId,
     staging: &mut Staging,
@@ -47,12 +55,14 @@ pub(super) fn defer(
         return true;
     };
     if outcomes.as_slice() == [Ok(Applied::BoardCreated)] {
-        // The operator has not agreed to replace this new board. A restore that replaces nothing goes
-        // on, so that its last step can say that the board exists.
+        // A client has created the board during the upload, and the operator has not agreed to
+        // replace this new board. A restore that may replace nothing goes on, so that its last step
+        // can report that the board exists.
         return !staging.replaces;
     }
-    // A correction or a conditional change is meant for the live board, as its author has read it. It
-    // may be wrong for the staged board, which only the command's preview can tell.
+    // A correction or a conditional change is meant for the live board, as its author has read it.
+    // It may be wrong for the staged board, which only the tool's preview can tell. So it ends the
+    // restore.
     let is_correction = matches!(action, Action::SetScore { .. });
     let is_conditional =
         action.board().is_some() && matches!(command.condition, Condition::OneOf(_));
@@ -69,8 +79,9 @@ pub(super) fn defer(
     !is_correction && !is_conditional
 }
 
-/// The part of an action that has counted for this board, the bans or the hidden players. Only that
-/// may reach a second run: a request that was refused stays refused. `live` is the first run's board.
+/// The part of an action that has counted, and that concerns this board, the bans or the hidden
+/// players. Only that part may reach a second run: a refused request stays refused. `live` is the
+/// board in the first run.
 pub(super) fn counted_part<'a>(
     board: &BoardId,
     merges: bool,
@@ -98,7 +109,8 @@ pub(super) fn counted_part<'a>(
             }
             return Some(Action::Submit { board, season: *season, scores: counted });
         }
-        // These removals count although they were refused: the player may be only on the deleted board.
+        // These removals count although they were refused. The live board may have been deleted, so
+        // that only the restored board has the player.
         (Action::RemovePlayer { board: None, .. }, Err(Refusal::UnknownPlayer))
         | (Action::RemovePlayer { .. }, Err(Refusal::UnknownBoard)) => true,
         // The callers deal with a deletion or a restore. The other actions change no board.
@@ -121,8 +133,10 @@ pub(super) fn counted_part<'a>(
     if merges { Some(action.clone()) } else { Some(resolve_alias(action.clone(), live)) }
 }
 
-/// Whether a board of the past follows this action. Bans are missing here, because they remove scores:
-/// the board gets them when it is settled, so that a ban that is lifted by then costs nothing.
+/// Whether a board of the past follows this action.
+///
+/// `Ban` is missing on purpose, because it removes scores. The board gets the bans only after the
+/// tool has followed the whole log, so a ban that has been lifted by then costs no score.
 pub(super) const fn reaches_the_past(action: &Action<'_>) -> bool {
     matches!(
         action,
@@ -137,7 +151,8 @@ pub(super) const fn reaches_the_past(action: &Action<'_>) -> bool {
     )
 }
 
-/// On a board of the past, an alias such as `week` would mean another season than on the `live` one.
+/// Replaces an alias such as `week` by the name of the season that it means on the `live` board. On
+/// a board of the past, the alias would mean another season.
 fn resolve_alias<'a>(mut action: Action<'a>, live: Option<&'a BoardState>) -> Action<'a> {
     if let Action::HideScores { season: Some(season), .. }
     | Action::UnhideScores { season: Some(season), .. }
@@ -160,7 +175,8 @@ struct CaughtUp<'a> {
 }
 
 impl Leaderboard {
-    /// The board after its backlog, and whether it has no conflict.
+    /// Executes the backlog on the `staged` board. Returns the board, and whether it has no
+    /// conflict. `terms` has the bans and hidden players from the restore's first step.
     pub(super) fn conclude(
         &mut self,
         staging: &Staging,
@@ -172,7 +188,8 @@ impl Leaderboard {
         let CaughtUp { board, mut conflicts, sanctioned } =
             self.redo_backlog(staging, terms, staged.clone(), by);
 
-        // A season may be over and not have ended yet, so both boards advance to the same time.
+        // A season's time may be over although no entry has ended the season yet. So copies of both
+        // boards advance to the same time before they are compared.
         let settle = |board| {
             let mut settled = Settled::new(board, &self.names);
             settled.advance_by(&self.bans, by);
@@ -182,7 +199,8 @@ impl Leaderboard {
         let live = self.boards.get(&staged.id).cloned().map(settle);
         let live = live.as_ref().map(Settled::board);
 
-        // The command has checked the uploaded seals. The live board comes last, so that its seals win.
+        // No known seal may change. The uploaded seals count as known, because the tool has checked
+        // them. The live board is noted last, so that its seals win.
         let mut seals = Seals::default();
         seals.note(staged.view(&self.names));
         if let Some(live) = live {
@@ -190,6 +208,7 @@ impl Leaderboard {
         }
         restored.check_seals(&seals, live);
 
+        // A row that the live board hides must not be ranked, unless an undo intends that.
         if let Some(live) = live {
             let intended = if is_undo {
                 self.rows_shown_on_purpose(staged, live, &sanctioned)
@@ -217,7 +236,9 @@ impl Leaderboard {
         let Terms { bans, hidden, .. } = terms;
         let id = staged.id.clone();
         let mut begun = Settled::new(staged, &self.names);
-        // A board that merges has followed this log, in which a moderator may have overruled a ban.
+        // `followed` are the bans that the board has got already, and that are not applied again. A
+        // board that merges has got them all from this log, and a moderator may have overruled one
+        // since, by showing a row.
         let followed = if staging.merges { bans } else { &Bans::default() };
         begun.impose(followed, bans, hidden, by);
         let (board, mut conflicts) = begun.into_parts();
@@ -242,8 +263,9 @@ impl Leaderboard {
         CaughtUp { board: board.expect("no deletion reaches the board"), conflicts, sanctioned }
     }
 
-    /// The hidden rows that an undo may rank, sorted. Its mistake may be a hiding, so these are the rows
-    /// that the uploaded board ranks already.
+    /// The rows that `live` hides and that an undo may rank nevertheless, sorted. The mistake that
+    /// is undone may be a hiding. So a row is intended if the uploaded board ranks it already,
+    /// before the backlog.
     fn rows_shown_on_purpose(
         &self,
         staged: BoardState,

@@ -2,12 +2,13 @@
 //! **What this file decides must never change**, like all of [`v7`](super).
 //!
 //! The *first run* is the log as the cluster has applied it, and an action has *counted* if it took
-//! effect there. A [`Conflict`] is something that the restore would do, and that nobody has asked for.
-//! The nodes come here from `redo_backlog` in `v7.rs`, and `backup restore-board` from `preview.rs`,
-//! which has the other methods of [`Rerun`].
+//! effect there. A [`Conflict`] is something that the restore would do, and that nobody has asked
+//! for. The nodes come here from `redo_backlog` in `v7.rs`, and `backup restore-board` from
+//! `preview.rs`, which has the other methods of [`Rerun`].
 //!
 //! The ordinary state machine executes the actions. The rules here say which of its refusals are
-//! conflicts, and what happens to a score for a closed season and to a rename to an id that is taken.
+//! conflicts. They also handle two special cases: a score for a closed season, and a rename to an
+//! id that is taken.
 
 use super::reaches_the_past;
 use crate::bans::Bans;
@@ -22,15 +23,15 @@ use crate::ranking::names::Names;
 use crate::types::BoardId;
 use crate::version::Version;
 
-/// The second run of a log: one board, with the bans and the hidden players, on another course than
-/// the cluster. The first run decides what has counted, and the state machine executes that again.
+/// The state of a second run: one board, the bans and the hidden players. They may develop
+/// differently than in the cluster.
 #[derive(Debug)]
 pub struct Rerun {
-    /// Has no other board.
+    /// A state machine with no other board than `id`.
     pub(crate) state: Leaderboard,
     pub(crate) id: BoardId,
-    /// Whether later scores count. If not, [`Rerun::follow`] leaves the board in its past, and only
-    /// removes, renames, hides and unhides players.
+    /// Whether later scores count. If not, the board is a *board of the past*: [`Rerun::follow`]
+    /// only removes, renames, hides and unhides its players.
     pub(crate) merges: bool,
 }
 
@@ -52,8 +53,9 @@ impl Rerun {
         (self.state.boards.remove(&self.id), self.state.names)
     }
 
-    /// Executes an action that has counted in the first run. Returns its first outcome, and a conflict
-    /// for each part that does not count here, unless the result is the same either way.
+    /// Executes an action that has counted in the first run. Returns the outcome (of several
+    /// scores, the first one's), and a conflict for each part that is refused here. A refusal is no
+    /// conflict if there was nothing to do.
     pub(crate) fn redo(
         &mut self,
         action: &Action<'_>,
@@ -70,7 +72,8 @@ impl Rerun {
                 Action::Submit { board, season, scores },
                 Outcomes::Single(Err(Refusal::SeasonNotOpen)),
             ) => {
-                // The scores were acknowledged, so they count at least in the rankings that are open.
+                // The cluster has acknowledged the scores, so they count at least in the rankings
+                // that are open.
                 let anyway = Action::Submit { board, season: None, scores: scores.clone() };
                 let (_, mut conflicts) = self.redo(&anyway, version, by);
                 conflicts.push(Conflict::new(Harm::SeasonClosed, None, *season));
@@ -91,7 +94,8 @@ impl Rerun {
         (outcome, conflicts)
     }
 
-    /// Whether the action has counted, or was refused only because there was nothing to do.
+    /// Whether the action has taken effect here, or was refused only because there was nothing to
+    /// do.
     fn has_intended_result(&self, action: &Action<'_>, outcome: Outcome) -> bool {
         let Err(refusal) = outcome else { return true };
         match refusal {
@@ -105,8 +109,12 @@ impl Rerun {
         }
     }
 
-    /// Renames without the usual checks, because later entries use the new id. The first run has found
-    /// the player, perhaps on another board, and that id free. A player who has it here is removed.
+    /// Renames a player without the usual checks. The rename must happen, because later entries use
+    /// the new id.
+    ///
+    /// The first run has made those checks: it found the player, perhaps on another board, and the
+    /// id `to` was free. If another player has that id here, that player is removed, which is a
+    /// conflict.
     fn rename(
         &mut self,
         player: &str,

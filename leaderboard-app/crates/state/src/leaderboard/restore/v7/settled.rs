@@ -1,8 +1,10 @@
-//! The comparison of a restored board with the live one: no seal may change, and no hidden or banned
-//! player may be ranked. **What this file decides must never change**, like all of [`v7`](super).
+//! The comparison of a restored board with the *live* one, which clients see: no seal may change,
+//! and no hidden or banned player may be ranked. A violation is a *conflict*. **What this file
+//! decides must never change**, like all of [`v7`](super).
 //!
-//! To *settle* a board is to give a copy of it the cluster's bans, hidden players and time. Two settled
-//! boards differ only by what the restore does.
+//! A *seal* makes the ranks of a season final, and holds their digest. To *settle* a board is to
+//! give a copy of it the cluster's bans, hidden players and time. Two settled boards differ only by
+//! what the restore does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,9 +40,11 @@ impl<'a> Settled<'a> {
         self.board.view(self.names)
     }
 
-    /// Applies these bans, apart from those that the board has `followed`, and these hidden players.
-    /// A row that a ban hides stays hidden even without a ban in `bans`: a ban may stay with the old id
-    /// of a renamed player.
+    /// Applies `bans` and `hidden` to the board. `followed` are the bans that the board has got
+    /// already, and that are not applied again.
+    ///
+    /// A row that a ban has hidden stays hidden, even if `bans` lacks its player. The player may
+    /// have been renamed, while the ban stayed with the old id.
     pub(crate) fn impose(
         &mut self,
         followed: &Bans,
@@ -50,15 +54,17 @@ impl<'a> Settled<'a> {
     ) {
         let Self { board, names, conflicts } = self;
         for (player, ban) in board.bans_of_players(names, bans) {
+            // The ban is new to the board, or has changed between keeping and removing the scores.
             if followed.get(player).is_none_or(|it| it.keeps_scores != ban.keeps_scores) {
                 board.ban(names, (names.number_of(player), player), ban.keeps_scores, by);
             }
         }
-        // Any open ranking may have a banned player, and `remove_banned` looks only if this is set.
+        // Any open ranking may have a banned player, and `remove_banned` looks for them only if
+        // this flag is set.
         board.has_reopened = true;
         board.remove_banned(names, bans, by);
         board.match_hidden_players(names, hidden, by, |player, hidden_by| {
-            // The board hides this player and the cluster does not, so the row loses that hiding.
+            // The board hides this player and the cluster does not, so the player is unhidden.
             if hidden_by.player && !hidden.contains(player) {
                 conflicts.push(Conflict::new(Harm::Shown, Some(player), None));
             }
@@ -72,8 +78,10 @@ impl<'a> Settled<'a> {
         self.board.remove_banned(self.names, bans, by);
     }
 
-    /// Compares the seals with the known ones, which must include those of `live`.
+    /// Notes a conflict for each seal that differs from the `known` seals. Those must include the
+    /// seals of `live`.
     pub fn check_seals(&mut self, known: &Seals, live: Option<Board<'_>>) {
+        // Where the ranks are the same, the board first takes over the known seal.
         self.board.adopt_seals(|season| known.of(season));
         let board = self.board.view(self.names);
         let conflicts = &mut self.conflicts;
@@ -104,7 +112,8 @@ impl<'a> Settled<'a> {
         }
     }
 
-    /// The rows that the board would rank, although `live` hides them, or does not rank their banned player.
+    /// A conflict for each row that this board ranks and `live` does not, if `live` hides the row
+    /// or the player is banned.
     #[must_use]
     pub fn shown_rows(&self, cluster: &Leaderboard, live: Board<'_>) -> Vec<Conflict> {
         let board = self.board();
@@ -124,12 +133,13 @@ impl<'a> Settled<'a> {
     }
 }
 
-/// The seals that a board has had. They bind a restore also after their season or their board has gone.
+/// The seals that a board has had. A restore must respect them even after their season or their
+/// board has gone.
 #[derive(Clone, Debug, Default)]
 pub struct Seals {
     /// The latest seal of each season, unless the season was reopened.
     by_season: BTreeMap<String, KnownSeal>,
-    /// The digests of all seals, also of the lifted ones.
+    /// The digests of all seals, including those of seasons that were reopened.
     digests: BTreeSet<u128>,
 }
 
@@ -155,7 +165,8 @@ impl Seals {
             } else if let Some(known) = self.by_season.get(season.name())
                 && known.board_created == board.created()
             {
-                // The season was reopened. A board that was created again lifts no earlier seal.
+                // The season was reopened, which lifts its seal. On a new board of the same name,
+                // an unsealed season is another season, and lifts nothing.
                 self.by_season.remove(season.name());
             }
         }
