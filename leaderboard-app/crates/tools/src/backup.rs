@@ -171,7 +171,9 @@ impl PastArgs {
                 "This state has the players who were erased later: repeat those erasures after a restore.",
             );
         } else {
-            apply_later_erasures(&source, &mut replay).iter().for_each(|it| tell(it));
+            for note in apply_later_erasures(&source, &mut replay) {
+                tell(&note);
+            }
         }
         Ok(replay)
     }
@@ -235,7 +237,8 @@ fn verify_archive(dir: &Path) -> Result<(), Failure> {
     let mut source = Source::open(dir)?;
     source.last_index()?;
     while let Err(damage) = scrub::verify(&source) {
-        source = source.reopen_after_expiry().ok_or(damage)?;
+        let Some(newer) = source.reopen_after_expiry() else { return Err(damage) };
+        source = newer;
     }
     print_line(&format!("undamaged; {}", source.describe()));
     Ok(())
@@ -263,7 +266,7 @@ fn write_file(
 }
 
 async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestError> {
-    let from = async |client: &Client, stale: bool| {
+    let save_from = async |client: &Client, stale: bool| {
         let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         if file == Path::new("-") {
             console::make_private(&io::stdout());
@@ -273,7 +276,7 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
             download(client, path, file, PRIVATE, check).await
         }
     };
-    match from(client, stale).await {
+    match save_from(client, stale).await {
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
             let Some(BackupSource { node, address, doubt }) =
                 missing_logs::find_backup_source(client).await
@@ -289,7 +292,7 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
                     other nodes' data, and see \"A data directory was deleted\" in the manual"
                 ));
             }
-            from(&client.with_endpoints(vec![address]), true).await
+            save_from(&client.with_endpoints(vec![address]), true).await
         }
         saved => saved,
     }

@@ -87,13 +87,10 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
     let deadline = Instant::now() + LAG_MAX;
     loop {
         let source = Source::open(&args.dir)?;
-        args.since.into_iter().chain(args.until).try_for_each(|it| source.check_point(it))?;
-        let end = source.manifest.spans.last().map(Span::last_moment);
-        let Some(end) =
-            end.filter(|it| args.until.is_some_and(|until| until.previous().includes(*it)))
-        else {
-            return Ok(source);
-        };
+        for point in args.since.into_iter().chain(args.until) {
+            source.check_point(point)?;
+        }
+        let Some(end) = end_if_before(&source, args.until) else { return Ok(source) };
         if !source.is_archive() || Instant::now() >= deadline {
             print_progress(&format!(
                 "warning: the list ends before --until, at {}",
@@ -102,6 +99,14 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
             return Ok(source);
         }
         sleep(LAG_MAX / 20).await;
+    }
+}
+
+fn end_if_before(source: &Source, point: Option<Point>) -> Option<EntryId> {
+    let end = source.manifest.spans.last().map(Span::last_moment);
+    match (end, point) {
+        (Some(end), Some(point)) if point.previous().includes(end) => Some(end),
+        _ => None,
     }
 }
 
@@ -120,10 +125,11 @@ pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let mut replay = None;
     let listed = loop {
         let listed = history.list(&source, &mut replay);
-        match listed.is_err().then(|| source.reopen_after_expiry()).flatten() {
-            Some(newer) => source = newer,
-            None => break listed,
+        if listed.is_ok() {
+            break listed;
         }
+        let Some(newer) = source.reopen_after_expiry() else { break listed };
+        source = newer;
         print_progress("warning: the oldest part of the archive has expired meanwhile");
     };
     if replay.is_some() {
@@ -132,13 +138,13 @@ pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
     if let Some(start) = history.late_start.map(format_moment) {
         print_progress(&format!("warning: the history begins late, and lacks all up to {start}"));
     }
-    if let Some(board) = args.board.as_deref().filter(|_| listed.is_ok() && !history.knows_board) {
+    if let Some(board) = args.board.as_deref()
+        && listed.is_ok()
+        && !history.knows_board
+    {
         print_progress(&format!("warning: there was no board {} in that time", quote(board)));
     }
-    let end = source.manifest.spans.last().map(Span::last_moment);
-    if let Some(end) =
-        end.filter(|it| args.since.is_some_and(|since| since.previous().includes(*it)))
-    {
+    if let Some(end) = end_if_before(&source, args.since) {
         print_progress(&format!(
             "warning: the list ends before --since, at {}",
             format_moment(end)
@@ -181,14 +187,11 @@ impl Observer for History<'_> {
         response: &Response,
     ) -> Result<(), Failure> {
         let (action, provenance) = (&logged.command.action, logged.command.provenance);
-        if response.replayed
-            || self
-                .args
-                .board
-                .as_deref()
-                .zip(action.board())
-                .is_some_and(|(one, other)| one != other)
-        {
+        let is_other_board = match (self.args.board.as_deref(), action.board()) {
+            (Some(wanted), Some(named)) => wanted != named,
+            _ => false,
+        };
+        if response.replayed || is_other_board {
             return Ok(());
         }
         self.knows_board |= action.board().is_some();
@@ -202,18 +205,25 @@ impl Observer for History<'_> {
         };
         let (outcomes, player) = (response.outcomes.as_slice(), self.args.player.as_deref());
         let is_overwrite = matches!(action, Action::Overwrite { .. });
-        if is_overwrite && (self.args.scores || player.is_some()) {
+        let has_scores =
+            is_overwrite || matches!(action, Action::Vote { .. } | Action::Submit { .. });
+        let lists_scores = self.args.scores || player.is_some();
+        if is_overwrite && lists_scores {
             let change = self.describe_overwrite_of_player(state, action, outcomes);
             self.lines.extend(change.map(|change| line(change, Details::None)));
-        } else if !is_overwrite && !matches!(action, Action::Vote { .. } | Action::Submit { .. }) {
+        } else if !has_scores {
+            let is_wanted = match player {
+                Some(player) => names_player(action, player),
+                None => !is_routine(&logged.command),
+            };
             if !self.args.scores
-                && player.map_or(!is_routine(&logged.command), |it| names_player(action, it))
+                && is_wanted
                 && let Some(change) = describe(self.before.as_ref(), state, action, response)
             {
                 let undone = undo_record(action, response).map(|it| it.items().collect());
                 self.lines.push(line(change, undone.map_or(Details::None, Details::Undo)));
             }
-        } else if self.args.scores || player.is_some() {
+        } else if lists_scores {
             let (scores, board) = (action.scores(), board_of(state, action));
             let listed = if self.args.includes(entry) { &*scores } else { &[] };
             for (score, &outcome) in listed.iter().zip(outcomes.iter().cycle()) {
@@ -239,7 +249,7 @@ impl Observer for History<'_> {
             let what = if import.is_continued { "more score" } else { "score" };
             self.lines[*at].change = describe_import(action, &pluralize(*scores, what));
         }
-        if player.is_none() && !self.args.scores {
+        if !lists_scores {
             self.add_automatic_seals(state, entry, action);
         }
         if self.lines.len() >= BLOCK_LINES {
@@ -292,7 +302,10 @@ impl History<'_> {
         outcomes: &[Outcome],
     ) -> Option<String> {
         let Action::Overwrite { season, rows, .. } = action else { return None };
-        let player = self.args.player.as_deref().filter(|_| !self.args.scores)?;
+        if self.args.scores {
+            return None;
+        }
+        let player = self.args.player.as_deref()?;
         let (row, outcome) =
             rows.iter().zip(outcomes).find(|(row, _)| row.score.player == player)?;
         describe_overwritten_row(board_of(state, action), season, row.score, *outcome)
@@ -307,7 +320,9 @@ impl History<'_> {
         self.lines.clear();
         self.imports.retain(|_, import| {
             import.is_continued = true;
-            import.line.take().is_some()
+            let had_line = import.line.is_some();
+            import.line = None;
+            had_line
         });
     }
 

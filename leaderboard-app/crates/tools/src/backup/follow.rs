@@ -79,7 +79,7 @@ pub(super) struct FollowArgs {
 
 fn parse_positive_period(text: &str) -> Result<Duration, String> {
     let period = parse_duration(text)?;
-    (period.as_secs() > 0).then_some(period).ok_or_else(|| "give 1s or more".to_owned())
+    if period.as_secs() > 0 { Ok(period) } else { Err("give 1s or more".to_owned()) }
 }
 
 pub(super) async fn run(args: &FollowArgs) -> Result<(), Failure> {
@@ -92,7 +92,11 @@ pub(super) async fn run(args: &FollowArgs) -> Result<(), Failure> {
             Err(OpenError::Locked { .. }) => Err(io::Error::other("another process writes to it")),
             Err(error) => Err(io::Error::other(error)),
         };
-        Writer::open(&dir, raft_env::disk(&dir).map_or_else(real, Ok)?, options)
+        let disk = match raft_env::disk(&dir) {
+            Some(simulated) => simulated,
+            None => real()?,
+        };
+        Writer::open(&dir, disk, options)
     });
     let writer = opened.await.map_err(|error| archive_failure(&args.dir, &error))?;
     let reader = LogReader::new(&client, writer.directories().clone());
@@ -120,15 +124,15 @@ async fn blocking<T: Send + 'static>(
 #[derive(Default)]
 struct HealthLog {
     warned: Option<Instant>,
-    is_told: bool,
+    has_logged_current: bool,
 }
 
 impl HealthLog {
     fn tell(&mut self, report: Report, end: Option<(u128, EntryId)>) {
         match report {
-            Report::Current if !self.is_told => {
-                tracing::info!(entry = end.map(|it| it.1.index), "the backup is up to date");
-                *self = Self { warned: None, is_told: true };
+            Report::Current if !self.has_logged_current => {
+                tracing::info!(entry = end.map(|(_, last)| last.index), "the backup is up to date");
+                *self = Self { warned: None, has_logged_current: true };
             }
             Report::Trouble(it) => {
                 self.warn(&format!("the backup is not healthy: {}", it.advice()));
@@ -140,9 +144,21 @@ impl HealthLog {
     fn warn(&mut self, text: &str) {
         if self.warned.is_none_or(|it| it.elapsed() >= REMINDER_INTERVAL) {
             tracing::warn!("{text}");
-            *self = Self { warned: Some(Instant::now()), is_told: false };
+            *self = Self { warned: Some(Instant::now()), has_logged_current: false };
         }
     }
+}
+
+#[derive(Clone, Copy)]
+struct WriteFailure {
+    trouble: BackupTrouble,
+    report_from: Instant,
+}
+
+#[derive(PartialEq)]
+enum Copied {
+    ToEndOfLog,
+    Partly,
 }
 
 struct BackupFollower {
@@ -168,11 +184,13 @@ impl BackupFollower {
 
     async fn copy_log(&self, mut reader: LogReader, dir: &Path) -> Failure {
         let (opened, mut log, mut is_at_end) = (Instant::now(), HealthLog::default(), false);
-        // Why writes fail, and from when on the nodes hear of it.
-        let mut failing = None::<(BackupTrouble, Instant)>;
+        let mut failing = None::<WriteFailure>;
         loop {
             let ArchiveProgress { end, has_base, trouble, .. } = *self.progress.borrow();
-            let lasting = failing.filter(|it| it.1 <= Instant::now()).map(|it| it.0);
+            let lasting = match failing {
+                Some(it) if it.report_from <= Instant::now() => Some(it.trouble),
+                _ => None,
+            };
             let report = match lasting.or(trouble) {
                 Some(trouble) => Report::Trouble(trouble),
                 None if is_at_end && has_base => Report::Current,
@@ -191,33 +209,39 @@ impl BackupFollower {
                         wall_ms: wall.as_millis() as u64,
                         uptime: opened.elapsed(),
                     };
-                    let (is_last, ids) =
-                        (batch.complete_at_ms.is_some(), reader.directories.clone());
-                    let stored = self.write(move |it| it.store(&batch, ids, clocks)).await;
-                    failing = match stored
-                        .as_ref()
-                        .map_err(|error| (error, DirectoryRefusal::of(error)))
-                    {
+                    let is_last = batch.complete_at_ms.is_some();
+                    let directories = reader.directories.clone();
+                    let stored = self.write(move |it| it.store(&batch, directories, clocks)).await;
+                    failing = match &stored {
                         Ok(()) => None,
-                        Err((_, Some(DirectoryRefusal::Displaced(_)))) => {
-                            Some((BackupTrouble::Displaced, Instant::now()))
-                        }
-                        Err((error, Some(_))) => return archive_failure(dir, error),
-                        Err(_) => {
-                            let from = failing.map_or(Instant::now() + UNWRITABLE_TIME, |it| it.1);
-                            Some((BackupTrouble::Unwritable, from))
-                        }
+                        Err(error) => match DirectoryRefusal::of(error) {
+                            Some(DirectoryRefusal::Displaced(_)) => Some(WriteFailure {
+                                trouble: BackupTrouble::Displaced,
+                                report_from: Instant::now(),
+                            }),
+                            Some(_) => return archive_failure(dir, error),
+                            None => {
+                                let if_first = Instant::now() + UNWRITABLE_TIME;
+                                let report_from = failing.map_or(if_first, |it| it.report_from);
+                                Some(WriteFailure {
+                                    trouble: BackupTrouble::Unwritable,
+                                    report_from,
+                                })
+                            }
+                        },
                     };
-                    stored
-                        .map(|()| is_last)
-                        .map_err(|why| format!("cannot write the archive: {why}"))
+                    match stored {
+                        Ok(()) if is_last => Ok(Copied::ToEndOfLog),
+                        Ok(()) => Ok(Copied::Partly),
+                        Err(why) => Err(format!("cannot write the archive: {why}")),
+                    }
                 }
             };
-            is_at_end = copied == Ok(true);
+            is_at_end = copied == Ok(Copied::ToEndOfLog);
             if let Err(why) = &copied {
                 log.warn(&format!("{why}; trying again"));
             }
-            if copied != Ok(false) {
+            if copied != Ok(Copied::Partly) {
                 sleep(INTERVAL).await;
             }
         }
@@ -244,7 +268,8 @@ impl BackupFollower {
         let (mut progress, mut pause) = (self.progress.subscribe(), INTERVAL);
         loop {
             let end = progress.wait_for(|it| it.is_base_due).await.ok().and_then(|it| it.end);
-            let client = self.client.for_cluster(end.expect("only a log needs a base").0);
+            let (cluster, _) = end.expect("only a log needs a base");
+            let client = self.client.for_cluster(cluster);
             let take = |endpoint, limit| self.take_base(&client, endpoint, limit);
             match client.try_endpoints(RetryPolicy::UntilAnswered, take).await {
                 Ok(entry) => {
@@ -281,11 +306,8 @@ impl BackupFollower {
         let (head, mut body) =
             client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_parts();
         let directories = directories_in(&head.headers);
-        if self
-            .write(move |it| Ok(it.directories().excludes(&directories)))
-            .await
-            .map_err(failed)?
-        {
+        let is_other_restore = self.write(move |it| Ok(it.directories().excludes(&directories)));
+        if is_other_restore.await.map_err(failed)? {
             let why = "it belongs to another restore of the same backup";
             return Err(RequestError::NotSent(why.to_owned()));
         }
@@ -294,8 +316,10 @@ impl BackupFollower {
         }
         let base = blocking(move || file.finish()).await.map_err(failed)?;
         // Only the log has the time of its entry.
-        let has_entry = |it: &ArchiveProgress| it.end.is_some_and(|end| end.1.index >= base.index);
+        let has_entry =
+            |it: &ArchiveProgress| it.end.is_some_and(|(_, last)| last.index >= base.index);
         drop(self.progress.subscribe().wait_for(has_entry).await);
-        self.write(move |it| it.add_base(base)).await.map(|()| base.index).map_err(failed)
+        self.write(move |it| it.add_base(base)).await.map_err(failed)?;
+        Ok(base.index)
     }
 }

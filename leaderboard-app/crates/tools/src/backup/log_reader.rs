@@ -55,8 +55,9 @@ impl LogReader {
         after: Option<(u128, EntryId)>,
         report: Report,
     ) -> Result<LogBatch, ReadError> {
-        let (mut later, mut error) = (None, None);
-        let (mut left, mut limit) = (self.client.endpoints.len().max(ATTEMPTS_MIN), FIRST_TIMEOUT);
+        let (mut answer_with_gap, mut error) = (None, None);
+        let mut attempts_left = self.client.endpoints.len().max(ATTEMPTS_MIN);
+        let mut limit = FIRST_TIMEOUT;
         let mut place = self.client.current_place();
         loop {
             // A new archive takes the cluster of its first batch for good.
@@ -75,19 +76,23 @@ impl LogReader {
             };
 
             match attempt {
-                Ok(answer) if after.is_none_or(|it| it.1 == answer.0.previous) => {
-                    return Ok(self.accept(answer));
+                Ok((batch, directories))
+                    if after.is_none_or(|(_, last)| last == batch.previous) =>
+                {
+                    return Ok(self.accept((batch, directories)));
                 }
-                Ok(answer) => later = Some(answer),
+                Ok(answer) => answer_with_gap = Some(answer),
                 Err(ReadError::Refused(_)) if error.is_some() => {}
                 Err(why) => error = Some(why),
             }
             place = self.client.fail_over(place);
-            (left, limit) = (left - 1, self.client.timeout);
-            if left == 0 {
-                return later
-                    .map(|answer| self.accept(answer))
-                    .ok_or_else(|| error.expect("each attempt has left a batch or an error"));
+            attempts_left -= 1;
+            limit = self.client.timeout;
+            if attempts_left == 0 {
+                return match answer_with_gap {
+                    Some(answer) => Ok(self.accept(answer)),
+                    None => Err(error.expect("each attempt has left a batch or an error")),
+                };
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -110,7 +115,8 @@ impl LogReader {
     ) -> Result<(LogBatch, Directories), ReadError> {
         let (is_current, trouble) = match report {
             Report::Trouble(it) => (false, Some((BACKUP_TROUBLE, it.name()))),
-            _ => (matches!(report, Report::Current), None),
+            Report::Current => (true, None),
+            Report::Nothing => (false, None),
         };
         let (client, path) = match after {
             None => (self.client.clone(), "/v1/log".to_owned()),
@@ -160,7 +166,7 @@ pub(super) fn directories_in(headers: &HeaderMap) -> Directories {
 /// gap no entry can be compared, so the cluster must still have a member that it had before.
 fn may_continue((cluster, last): (u128, EntryId), batch: &LogBatch, is_stranger: bool) -> bool {
     let EntryId { index, term, time_ms } = batch.previous;
-    cluster == batch.cluster
-        && (batch.previous == last
-            || !is_stranger && index > last.index && term >= last.term && time_ms >= last.time_ms)
+    let follows_directly = batch.previous == last;
+    let begins_later = index > last.index && term >= last.term && time_ms >= last.time_ms;
+    cluster == batch.cluster && (follows_directly || (begins_later && !is_stranger))
 }

@@ -83,9 +83,11 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
         let best = lost.iter().max_by_key(|view| last_log_position(view))?;
         let voters = voter_ids(best);
         let count = voters.iter().filter(|&&id| lost.iter().any(|it| it.node == id)).count();
-        (count > 0 && 2 * count >= voters.len()).then_some(*best)
+        if count > 0 && 2 * count >= voters.len() { Some(*best) } else { None }
     });
-    chosen.next().filter(|_| chosen.next().is_none())
+    let first = chosen.next()?;
+    let is_ambiguous = chosen.next().is_some();
+    if is_ambiguous { None } else { Some(first) }
 }
 
 /// A log that would win an election has every acknowledged write (§5.4.1), and the missing logs
@@ -108,8 +110,8 @@ fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static s
             && last_log_position(view).is_some_and(|own| own <= end)
     };
     let confirmations = views.iter().filter(|view| confirms(view)).count();
-    (2 * confirmations <= voter_ids(source).len())
-        .then_some("no majority of the voters confirms it")
+    let has_majority = 2 * confirmations > voter_ids(source).len();
+    if has_majority { None } else { Some("no majority of the voters confirms it") }
 }
 
 fn voter_ids(view: &ClusterView) -> Vec<u64> {
@@ -119,7 +121,10 @@ fn voter_ids(view: &ClusterView) -> Vec<u64> {
 /// The term and index at which a missing log ends, if the node's memory has all of it. A node that
 /// was still restoring a snapshot has acknowledged more than it can save.
 fn last_log_position(view: &ClusterView) -> Option<(u64, u64)> {
-    let missing = view.missing_log().filter(|it| it.last_index >= view.last_index)?;
+    let missing = view.missing_log()?;
+    if missing.last_index < view.last_index {
+        return None;
+    }
     Some((missing.last_term, missing.last_index))
 }
 

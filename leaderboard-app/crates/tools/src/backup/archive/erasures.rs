@@ -42,7 +42,9 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
     for player in &found.erased {
         let was_there = apply(past, Action::RemovePlayer { board: None, player });
         let was_banned = found.unbanned.contains(player) && apply(past, Action::Unban { player });
-        count += u64::from(was_there || was_banned);
+        if was_there || was_banned {
+            count += 1;
+        }
     }
     let mut notes = Vec::new();
     if count > 0 {
@@ -99,13 +101,17 @@ impl LaterErasures {
     }
 
     fn owner(&self, id: &str) -> Option<String> {
-        self.owners.get(id).cloned().unwrap_or_else(|| Some(id.to_owned()))
+        match self.owners.get(id) {
+            Some(owner) => owner.clone(),
+            None => Some(id.to_owned()),
+        }
     }
 
     fn rename(&mut self, from: &str, to: &str) {
         let (player, earlier) = (self.owner(from), self.owner(to));
         self.earlier_owners.entry(to.to_owned()).or_default().extend(earlier);
-        self.owners.extend([(from.to_owned(), None), (to.to_owned(), player)]);
+        self.owners.insert(from.to_owned(), None);
+        self.owners.insert(to.to_owned(), player);
     }
 
     fn erase(&mut self, id: &str) {
@@ -113,8 +119,9 @@ impl LaterErasures {
         if owner.as_deref() != Some(id) {
             self.vacated.insert(id.to_owned());
         }
-        self.erased
-            .extend(owner.into_iter().chain(self.earlier_owners.remove(id).unwrap_or_default()));
+        let earlier_owners = self.earlier_owners.remove(id).unwrap_or_default();
+        self.erased.extend(owner);
+        self.erased.extend(earlier_owners);
     }
 }
 
@@ -138,7 +145,8 @@ impl Observer for LaterErasures {
                 self.rename(player, to);
             }
             (Action::Unban { player }, [Ok(_)]) => {
-                self.unbanned.extend(self.owner(player).into_iter().chain([(*player).to_owned()]));
+                self.unbanned.extend(self.owner(player));
+                self.unbanned.insert((*player).to_owned());
             }
             (Action::Ban { player, .. }, [Ok(_)]) => drop(self.unbanned.remove(*player)),
             _ => {}

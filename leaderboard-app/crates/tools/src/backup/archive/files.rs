@@ -35,8 +35,8 @@ pub(super) fn set_aside_name(segment: &str, number: u64) -> String {
 }
 
 pub(super) fn is_set_aside(name: &str) -> bool {
-    let parts = name.split_once(SET_ASIDE);
-    parts.is_some_and(|it| parse_segment_name(it.0).is_some() && it.1.parse::<u64>().is_ok())
+    let Some((segment, number)) = name.split_once(SET_ASIDE) else { return false };
+    parse_segment_name(segment).is_some() && number.parse::<u64>().is_ok()
 }
 
 /// A directory to read. A real [`Disk`] would need its lock.
@@ -96,13 +96,17 @@ impl Sequential {
 
 impl Read for Sequential {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.file.read_at(into, self.offset).inspect(|&bytes| self.offset += bytes as u64)
+        let read = self.file.read_at(into, self.offset)?;
+        self.offset += read as u64;
+        Ok(read)
     }
 }
 
 impl Write for Sequential {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write_at(bytes, self.offset).inspect(|&bytes| self.offset += bytes as u64)
+        let written = self.file.write_at(bytes, self.offset)?;
+        self.offset += written as u64;
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {

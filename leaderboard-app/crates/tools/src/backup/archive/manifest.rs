@@ -108,7 +108,9 @@ impl Manifest {
         })?;
         let newer =
             || io::Error::other("a later release has written this archive: upgrade this program");
-        Ok((serde_json::from_str(line.strip_prefix(VERSION).ok_or_else(newer)?)?, line))
+        let json = line.strip_prefix(VERSION).ok_or_else(newer)?;
+        let manifest = serde_json::from_str(json)?;
+        Ok((manifest, line))
     }
 
     pub(super) fn encode(&self) -> String {
@@ -120,16 +122,14 @@ impl Manifest {
         let Self { spans, bases, .. } = self;
         bases.drain(..expired);
         let oldest = bases[0].index;
+        let unneeded = spans.partition_point(|it| it.end.index < oldest);
         // The last span stays, because the next batch must continue it.
-        spans.drain(
-            ..spans.partition_point(|it| it.end.index < oldest).min(spans.len().saturating_sub(1)),
-        );
+        let all_but_last = spans.len().saturating_sub(1);
+        spans.drain(..unneeded.min(all_but_last));
         if let Some(span) = spans.first_mut() {
             let starts = segments.iter().copied().chain([span.end]);
-            span.start = starts
-                .rev()
-                .find(|it| span.has(it.index) && it.index <= oldest)
-                .unwrap_or(span.start);
+            let new_start = starts.rev().find(|it| span.has(it.index) && it.index <= oldest);
+            span.start = new_start.unwrap_or(span.start);
         }
     }
 

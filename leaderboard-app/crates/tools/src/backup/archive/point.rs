@@ -37,8 +37,13 @@ impl FromStr for Point {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        (text.parse().ok().map(Self::Index).or_else(|| parse_time(text).map(Self::Time)))
-            .ok_or_else(|| format!("give an index from `backup history`; or {TIME_FORMS}"))
+        if let Ok(index) = text.parse() {
+            Ok(Self::Index(index))
+        } else if let Some(time) = parse_time(text) {
+            Ok(Self::Time(time))
+        } else {
+            Err(format!("give an index from `backup history`; or {TIME_FORMS}"))
+        }
     }
 }
 

@@ -57,15 +57,17 @@ impl Replay {
         let mut bases =
             source.manifest.bases.iter().rev().filter(|it| reach.contains(&it.index)).peekable();
         let mut replay = loop {
-            match Self::load(source, bases.next().ok_or_else(|| source.lacks(Point::Index(index)))?)
-            {
+            let Some(base) = bases.next() else { return Err(source.lacks(Point::Index(index))) };
+            match Self::load(source, base) {
                 Err(damage) if bases.peek().is_some() => {
                     tracing::warn!("{}; taking the one before", damage.message);
                 }
                 loaded => break loaded?,
             }
         };
-        span.map_or(Ok(()), |span| replay.run(source, span, index, None))?;
+        if let Some(span) = span {
+            replay.run(source, span, index, None)?;
+        }
         Ok(replay)
     }
 
@@ -108,7 +110,9 @@ impl Replay {
                     (span.start.index..to.index).zip(source.entries(span, span.start.index))
                 {
                     let (id, command) = entry?;
-                    Logged::decode(&command).iter().for_each(|it| observer.undecided(id, it));
+                    if let Ok(logged) = Logged::decode(&command) {
+                        observer.undecided(id, &logged);
+                    }
                 }
                 let Some(next) = next else { continue };
                 *self = next;
@@ -154,13 +158,14 @@ impl Replay {
             return Ok(());
         }
         let entry = AppliedEntry::new(id.position(), Timestamp(id.time_ms), command);
-        match observer.and_then(|it| Some((it, Logged::decode(&entry.command).ok()?))) {
-            None => drop(self.state.apply_entry(&entry)),
-            Some((observer, logged)) => {
-                observer.before(&self.state, id, &logged);
-                let response = self.state.apply_entry(&entry);
-                observer.applied(&self.state, id, &logged, &response)?;
-            }
+        if let Some(observer) = observer
+            && let Ok(logged) = Logged::decode(&entry.command)
+        {
+            observer.before(&self.state, id, &logged);
+            let response = self.state.apply_entry(&entry);
+            observer.applied(&self.state, id, &logged, &response)?;
+        } else {
+            drop(self.state.apply_entry(&entry));
         }
         // The leader puts its digests into the log.
         let agreement = self.state.agreement();
@@ -170,7 +175,9 @@ impl Replay {
                 "at entry {index}, the replay differs from the state that the leader had. The last good moment is entry {good}."
             ));
         }
-        self.confirmed = agreement.compared_at().map_or(self.confirmed, |it| it.0);
+        if let Some(index) = agreement.compared_at() {
+            self.confirmed = index.0;
+        }
         Ok(())
     }
 

@@ -54,7 +54,8 @@ impl Manifest {
         };
         let until_ms = if bases.is_empty() { 0 } else { clock_ms.saturating_add(keep_ms) };
         for base in bases {
-            (base.added_ms, base.until_ms) = (base.taken_ms, base.taken_ms.saturating_add(keep_ms));
+            base.added_ms = base.taken_ms;
+            base.until_ms = base.taken_ms.saturating_add(keep_ms);
         }
         self.retention = Retention { keep_ms, clock_ms, until_ms };
     }
@@ -73,7 +74,9 @@ impl Manifest {
         for base in &mut self.bases {
             base.until_ms = base.until_ms.min(until(now_ms.saturating_sub(base.taken_ms)));
         }
-        self.leftovers.values_mut().for_each(|due| *due = until(0).min(*due));
+        for due in self.leftovers.values_mut() {
+            *due = until(0).min(*due);
+        }
         self.retention.until_ms = until(0);
     }
 
@@ -108,7 +111,10 @@ impl Manifest {
     pub(super) fn describe_shortening(&self) -> Option<String> {
         let Retention { keep_ms, clock_ms, until_ms } = self.retention;
         let left = |until_ms: u64| until_ms.saturating_sub(clock_ms);
-        let oldest = self.bases.first().filter(|_| left(until_ms) > keep_ms)?;
+        if left(until_ms) <= keep_ms {
+            return None;
+        }
+        let oldest = self.bases.first()?;
         Some(format!(
             "--keep is {keep}, which is shorter than before. Nothing is deleted early: the oldest \
              moments, from {}, go in {}, and in {} only the last {keep} are left. If that is a \

@@ -46,7 +46,10 @@ impl Scrub {
 /// Reads the whole source, in little memory, and fails at its first damage.
 pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
     let first = find_damage(source, 0).next();
-    first.map_or(Ok(()), |it| Err(Failure { exit_code: FAILED, message: it.message }))
+    match first {
+        Some(damage) => Err(Failure { exit_code: FAILED, message: damage.message }),
+        None => Ok(()),
+    }
 }
 
 fn find_damage(source: &Source, from: u64) -> impl Iterator<Item = Damage> {
@@ -57,13 +60,21 @@ fn find_damage(source: &Source, from: u64) -> impl Iterator<Item = Damage> {
         let first = find_log_damage(source, span, from.max(span.start.index));
         successors(first, move |it| find_log_damage(source, span, next_base(it)?.index))
     });
-    in_log.chain(bases.iter().filter(move |it| it.index >= from).filter_map(|base| {
-        let message = source.verify_base(base).err()?.message;
-        Some(Damage { index: base.index, is_base: true, message })
-    }))
+    let in_bases = bases.iter().filter(move |it| it.index >= from).filter_map(|base| {
+        let Err(failure) = source.verify_base(base) else { return None };
+        Some(Damage { index: base.index, is_base: true, message: failure.message })
+    });
+    in_log.chain(in_bases)
 }
 
 fn find_log_damage(source: &Source, span: &Span, mut index: u64) -> Option<Damage> {
-    let read = source.entries(span, index).try_for_each(|entry| entry.map(|it| index = it.0.index));
-    read.err().map(|it| Damage { index, is_base: false, message: it.message })
+    for entry in source.entries(span, index) {
+        match entry {
+            Ok((id, _)) => index = id.index,
+            Err(failure) => {
+                return Some(Damage { index, is_base: false, message: failure.message });
+            }
+        }
+    }
+    None
 }

@@ -47,7 +47,7 @@ impl Source {
             let files = Files::at(path);
             let names = files.list()?;
             if names.iter().any(|it| it == manifest::FILE) {
-                let manifest = Manifest::read(&files)?.0;
+                let (manifest, _) = Manifest::read(&files)?;
                 Ok(Self::of_archive(path, files, manifest)?.without_expired(&names))
             } else if names.iter().any(|it| parse_segment_name(it).is_some()) {
                 Err(io::Error::other(
@@ -64,8 +64,12 @@ impl Source {
     /// missing file.
     pub(crate) fn reopen_after_expiry(&self) -> Option<Self> {
         let start = |it: &Self| it.manifest.bases.first().map(|it| it.index);
-        let now = self.is_archive().then(|| Self::open(&self.path).ok())??;
-        (now.manifest.cluster == self.manifest.cluster && start(&now) > start(self)).then_some(now)
+        if !self.is_archive() {
+            return None;
+        }
+        let now = Self::open(&self.path).ok()?;
+        let is_same_cluster = now.manifest.cluster == self.manifest.cluster;
+        if is_same_cluster && start(&now) > start(self) { Some(now) } else { None }
     }
 
     fn new(path: &Path, manifest: Manifest, store: Store) -> Self {
@@ -116,25 +120,26 @@ impl Source {
         let log = &node.restored;
         let start = EntryId::new(log.base.position, log.base.timestamp);
         let end = log.entries.last().map_or(start, |it| id_and_command(it).0);
-        let empty =
-            log.entries.first().filter(|_| start.index == 0).map(|it| (0, it.timestamp.0, 0));
-        let held = node
-            .snapshots
-            .held()
-            .into_iter()
-            .map(|it| (it.index().0, it.base.timestamp.0, it.length));
+        let initial_state = match log.entries.first() {
+            Some(first) if start.index == 0 => {
+                Some(Base { index: 0, taken_ms: first.timestamp.0, ..Base::default() })
+            }
+            _ => None,
+        };
+        let snapshots = node.snapshots.held().into_iter().map(|it| Base {
+            index: it.index().0,
+            taken_ms: it.base.timestamp.0,
+            bytes: it.length,
+            ..Base::default()
+        });
         let manifest = Manifest {
             cluster: log
                 .configurations()
                 .pop()
-                .and_then(|it| it.1.cluster())
+                .and_then(|(_, configuration)| configuration.cluster())
                 .map(raft_grpc::DirectoryId::get),
             spans: vec![Span { start, end, complete_at_ms: end.time_ms }],
-            bases: empty
-                .into_iter()
-                .chain(held)
-                .map(|(index, taken_ms, bytes)| Base { index, taken_ms, bytes, ..Base::default() })
-                .collect(),
+            bases: initial_state.into_iter().chain(snapshots).collect(),
             ..Manifest::default()
         };
         Ok(Self::new(path, manifest, Store::Node(Box::new(node))))
@@ -223,8 +228,9 @@ impl Source {
         let (Point::Index(number), Some(last)) = (point, self.manifest.last_index()) else {
             return Ok(());
         };
-        let is_far = number.saturating_sub(last) > FAR
-            || last >= RESTORED_INDEX_MIN && number < RESTORED_INDEX_MIN - FAR;
+        let is_far_above = number.saturating_sub(last) > FAR;
+        let is_far_below = last >= RESTORED_INDEX_MIN && number < RESTORED_INDEX_MIN - FAR;
+        let is_far = is_far_above || is_far_below;
         if !(is_far && looks_like_time(number)) {
             return Ok(());
         }
@@ -243,10 +249,10 @@ impl Source {
             Some(point @ Point::Index(index)) => return self.check_point(point).map(|()| index),
             Some(point @ Point::Time(time)) => (point, time),
         };
-        let has_it = |it: &&Span| {
-            point.includes(it.start) && (time < it.end.time_ms || time <= it.complete_at_ms)
+        let covers_time = |span: &&Span| {
+            point.includes(span.start) && (time < span.end.time_ms || time <= span.complete_at_ms)
         };
-        let Some(span) = self.manifest.spans.iter().find(has_it) else {
+        let Some(span) = self.manifest.spans.iter().find(covers_time) else {
             return Err(match self.manifest.spans.iter().find(|span| span.end.time_ms == time) {
                 Some(span) => self.failure(format!(
                     "it may lack later entries of the millisecond {point}: for its last one, give \
@@ -257,11 +263,11 @@ impl Source {
             });
         };
         let mut index = span.start.index;
-        if let Store::Archive { segments, .. } = &self.store {
-            index = segments
-                .iter()
-                .rfind(|it| span.has(it.index) && point.includes(**it))
-                .map_or(index, |it| it.index);
+        if let Store::Archive { segments, .. } = &self.store
+            && let Some(segment) =
+                segments.iter().rfind(|it| span.has(it.index) && point.includes(**it))
+        {
+            index = segment.index;
         }
         for entry in self.entries(span, index) {
             match entry?.0 {
@@ -296,7 +302,7 @@ impl Source {
                 })
             }
         };
-        Box::new(all.skip_while(move |it| it.as_ref().is_ok_and(|it| it.0.index <= after)))
+        Box::new(all.skip_while(move |entry| matches!(entry, Ok((id, _)) if id.index <= after)))
     }
 }
 
@@ -358,9 +364,10 @@ struct SegmentReader<'a> {
 
 impl SegmentReader<'_> {
     fn read_batch(&mut self) -> Result<(), String> {
-        let has_own = self.segments.binary_search_by_key(&self.last.index, |it| it.index).is_ok();
+        let begins_segment =
+            self.segments.binary_search_by_key(&self.last.index, |it| it.index).is_ok();
         let (name, file) = match &mut self.file {
-            Some(open) if !has_own => open,
+            Some(open) if !begins_segment => open,
             other => {
                 let name = segment_name(self.last);
                 let file = self.files.open(&name).map_err(|why| format!("{name}: {why}"))?;
@@ -371,7 +378,8 @@ impl SegmentReader<'_> {
             next if next == *name => format!("{name} is damaged: {why}"),
             next => format!("{name} is damaged, or {next} is missing: {why}"),
         })?;
-        if (Some(batch.cluster), batch.previous) != (self.source.manifest.cluster, self.last)
+        if Some(batch.cluster) != self.source.manifest.cluster
+            || batch.previous != self.last
             || batch.entries.is_empty()
         {
             return Err(format!("{name} does not continue this log"));
@@ -404,6 +412,8 @@ impl Iterator for SegmentReader<'_> {
             let why = format!("{why}\n`{save}` can save the last good moment before that, {last}.");
             return Some(Err(self.source.failure(why)));
         }
-        self.batch.next().inspect(|it| self.last = it.0).map(Ok)
+        let (id, command) = self.batch.next()?;
+        self.last = id;
+        Some(Ok((id, command)))
     }
 }

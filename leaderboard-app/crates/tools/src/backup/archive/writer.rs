@@ -99,7 +99,9 @@ impl Writer {
         let mut manifest = source.without_expired(&directory.disk.list()?).manifest;
         manifest.set_keep(options.keep);
         tracing::info!("the archive keeps each moment for {}", manifest.describe_keep());
-        if let Some(warning) = manifest.describe_shortening().filter(|_| !options.expires_now) {
+        if let Some(warning) = manifest.describe_shortening()
+            && !options.expires_now
+        {
             tracing::warn!("{warning}");
         }
         let mut writer = Self {
@@ -125,7 +127,8 @@ impl Writer {
         }
         let _ = writer.abandon_base(); // There may be none.
         writer.set_aside_later_segments()?;
-        writer.adopt_unlisted_files().map(|()| writer)
+        writer.adopt_unlisted_files()?;
+        Ok(writer)
     }
 
     fn disk(&self) -> &dyn Disk {
@@ -144,9 +147,11 @@ impl Writer {
             self.now_ms.abs_diff(it.taken_ms) >= millis(self.options.base_interval)
                 || *log_bytes_since_base > LOG_BYTES_PER_BASE.max(it.bytes)
         };
-        let (has_base, is_base_due) = (base.is_some(), self.now_ms > 0 && base.is_none_or(is_old));
-        let (end, trouble) = (cluster.zip(Some(span.end)), self.trouble(has_base));
-        ArchiveProgress { end, has_base, is_base_due, trouble }
+        let has_base = base.is_some();
+        let has_read_clocks = self.now_ms > 0;
+        let is_base_due = has_read_clocks && base.is_none_or(is_old);
+        let end = cluster.map(|id| (id, span.end));
+        ArchiveProgress { end, has_base, is_base_due, trouble: self.trouble(has_base) }
     }
 
     fn trouble(&self, has_base: bool) -> Option<BackupTrouble> {
@@ -156,9 +161,10 @@ impl Writer {
             Some(BackupTrouble::Damaged)
         } else if self.base_due.is_some_and(|since| self.uptime > since + BASE_DELAY_MIN + delay) {
             Some(BackupTrouble::BaseOverdue)
+        } else if self.manifest.is_expiry_overdue(self.earlier_now_ms, interval) {
+            Some(BackupTrouble::ExpiryOverdue)
         } else {
-            let is_overdue = self.manifest.is_expiry_overdue(self.earlier_now_ms, interval);
-            is_overdue.then_some(BackupTrouble::ExpiryOverdue)
+            None
         }
     }
 
@@ -175,7 +181,8 @@ impl Writer {
         let before = self.manifest.spans.last().copied();
         let continued = before.filter(|it| it.end == batch.previous);
         if continued.is_none() {
-            (self.segment, self.saved_ms) = (None, None);
+            self.segment = None;
+            self.mark_unsaved();
         }
         if !batch.entries.is_empty() {
             self.append(batch)?;
@@ -190,21 +197,32 @@ impl Writer {
         let start = continued.map_or(batch.previous, |it| it.start);
         let complete_at_ms = batch.complete_at_ms.map_or(0, |it| it.min(clocks.wall_ms));
         self.manifest.spans.push(Span { start, end: batch.last(), complete_at_ms });
-        (self.manifest.cluster, self.manifest.directories) = (Some(batch.cluster), directories);
+        self.manifest.cluster = Some(batch.cluster);
+        self.manifest.directories = directories;
         self.save()
+    }
+
+    const fn mark_unsaved(&mut self) {
+        self.saved_ms = None;
     }
 
     fn read_clocks(&mut self, batch: &LogBatch, MachineClocks { wall_ms, uptime }: MachineClocks) {
         let cluster_ms = batch.complete_at_ms.unwrap_or(batch.last().time_ms);
-        (self.now_ms, self.earlier_now_ms) = (wall_ms.max(cluster_ms), wall_ms.min(cluster_ms));
+        self.now_ms = wall_ms.max(cluster_ms);
+        self.earlier_now_ms = wall_ms.min(cluster_ms);
         self.manifest.advance_clock(uptime.saturating_sub(self.uptime));
         self.uptime = uptime;
         self.allow_for_wrong_clocks(batch);
         if self.options.expires_now && batch.complete_at_ms.is_some() {
             self.manifest.expire_now(self.earlier_now_ms);
-            (self.options.expires_now, self.saved_ms) = (false, None);
+            self.options.expires_now = false;
+            self.mark_unsaved();
         }
-        self.base_due = self.progress().is_base_due.then(|| self.base_due.unwrap_or(uptime));
+        if !self.progress().is_base_due {
+            self.base_due = None;
+        } else if self.base_due.is_none() {
+            self.base_due = Some(uptime);
+        }
     }
 
     /// Notes the times at which a clock was ahead, so that a restore refuses them.
@@ -221,15 +239,22 @@ impl Writer {
         }
         let stamped = batch.last().time_ms;
         if Duration::from_millis(stamped.saturating_sub(now)) > AHEAD_MAX {
-            let known = stamped_ahead.pop_if(|it| now <= *it.end());
-            stamped_ahead.push(known.map_or(now, |it| now.min(*it.start()))..=stamped);
+            let overlapping = stamped_ahead.pop_if(|it| now <= *it.end());
+            let start = match overlapping {
+                Some(range) => now.min(*range.start()),
+                None => now,
+            };
+            stamped_ahead.push(start..=stamped);
         }
-        stamped_ahead.retain(|it| spans.first().is_none_or(|span| span.start.time_ms <= *it.end()));
+        if let Some(oldest) = spans.first() {
+            stamped_ahead.retain(|range| oldest.start.time_ms <= *range.end());
+        }
     }
 
     fn append(&mut self, batch: &LogBatch) -> io::Result<()> {
         let bytes_max = sim::knob("bytes in a segment of an archive", SEGMENT_BYTES, 500) as u64;
-        let (name, mut file) = match self.segment.take().filter(|it| it.1.offset < bytes_max) {
+        let with_room = self.segment.take().filter(|(_, file)| file.offset < bytes_max);
+        let (name, mut file) = match with_room {
             Some(open) => open,
             None => {
                 let name = segment_name(batch.previous);
@@ -239,12 +264,14 @@ impl Writer {
             }
         };
         let bytes = batch.encode();
-        file.write_all(&bytes).and_then(|()| file.flush())?;
+        file.write_all(&bytes)?;
+        file.flush()?;
         if !self.disk().is_in_place(&name) {
             self.note_lost_file(&name)?;
             return Err(io::Error::other(format!("{name} was deleted or replaced")));
         }
-        (self.segment, self.saved_ms) = (Some((name, file)), None);
+        self.segment = Some((name, file));
+        self.mark_unsaved();
         self.manifest.log_bytes_since_base += bytes.len() as u64;
         Ok(())
     }
@@ -252,7 +279,8 @@ impl Writer {
     /// Makes a new base due, unless the whole directory is away.
     fn note_lost_file(&mut self, name: &str) -> io::Result<()> {
         self.directory.check()?;
-        if !std::mem::replace(&mut self.is_damaged, true) {
+        if !self.is_damaged {
+            self.is_damaged = true;
             tracing::error!(
                 "{name} of the archive was deleted or replaced. A new base backup follows."
             );
@@ -263,7 +291,9 @@ impl Writer {
     fn save(&mut self) -> io::Result<()> {
         if self.saved_ms.is_none_or(|it| it.abs_diff(self.now_ms) >= IDLE_INTERVAL_MS) {
             let base = self.manifest.bases.last().map(|it| it.index);
-            if let Some(name) = base.map(base_name).filter(|it| !self.disk().is_in_place(it)) {
+            if let Some(name) = base.map(base_name)
+                && !self.disk().is_in_place(&name)
+            {
                 self.directory.check()?;
                 // Some shares give a closed file a new inode number, so only its absence counts.
                 if self.disk().open(&name).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
@@ -271,7 +301,8 @@ impl Writer {
                 }
             }
             self.directory.save(&self.manifest)?;
-            (self.saved_ms, self.saved_base) = (Some(self.now_ms), base);
+            self.saved_ms = Some(self.now_ms);
+            self.saved_base = base;
         }
         Ok(())
     }
@@ -298,7 +329,9 @@ impl Writer {
             ..base
         });
         self.base_due = None;
-        (self.manifest.log_bytes_since_base, self.is_damaged, self.saved_ms) = (0, false, None);
+        self.manifest.log_bytes_since_base = 0;
+        self.is_damaged = false;
+        self.mark_unsaved();
         self.save()
     }
 
@@ -316,18 +349,20 @@ impl Writer {
     pub(crate) fn end_scrub(&mut self, scrub: &Scrub, mut damage: Vec<Damage>) {
         damage.retain(|it| it.concerns(&self.manifest));
         // A base that has come meanwhile may have replaced the damaged one.
-        let last = |it: &Manifest| it.bases.last().map(|it| (it.index, it.added_ms));
-        if let Some((index, _)) =
-            last(&self.manifest).filter(|it| Some(*it) == last(&scrub.manifest))
+        if let Some(last) = self.manifest.bases.last()
+            && let Some(scrubbed) = scrub.manifest.bases.last()
+            && (last.index, last.added_ms) == (scrubbed.index, scrubbed.added_ms)
+            && damage.iter().any(|it| it.index >= last.index)
         {
-            self.is_damaged |= damage.iter().any(|it| it.index >= index);
+            self.is_damaged = true;
         }
         let known = BTreeSet::from_iter(self.damage.iter().map(|it| (it.index, it.is_base)));
         for new in damage.iter().filter(|it| !known.contains(&(it.index, it.is_base))) {
             let then = if self.is_damaged { " A new base backup follows." } else { "" };
             tracing::error!("{}{then}", new.message);
         }
-        (self.damage, self.unverified_base) = (damage, None);
+        self.damage = damage;
+        self.unverified_base = None;
     }
 }
 
@@ -346,8 +381,8 @@ impl NewBase {
     pub(crate) fn finish(mut self) -> io::Result<Base> {
         self.file.flush()?;
         let mut file = self.files.open(INCOMPLETE_BASE)?;
-        let (index, digest) =
-            (BackupHead::read(&mut file)?.position.index.0, snapshot::check(&mut file)?.digest);
+        let index = BackupHead::read(&mut file)?.position.index.0;
+        let digest = snapshot::check(&mut file)?.digest;
         Ok(Base { index, bytes: self.file.offset, digest: Some(digest.get()), ..Base::default() })
     }
 }

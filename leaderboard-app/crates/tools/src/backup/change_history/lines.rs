@@ -31,12 +31,13 @@ impl Printer {
         if lines.is_empty() && !is_last {
             return;
         }
-        let has_begun = std::mem::replace(&mut self.has_begun, true);
+        let is_first = !self.has_begun;
+        self.has_begun = true;
         match self.output {
             Output::Json => {
                 let array = serde_json::to_string(&Vec::from_iter(lines.iter().map(Line::to_json)));
                 let array = array.expect("all keys are text");
-                let start = if !has_begun {
+                let start = if is_first {
                     "["
                 } else if lines.is_empty() {
                     ""
@@ -49,10 +50,10 @@ impl Printer {
             Output::Text => {
                 let rows = Vec::from_iter(lines.iter().map(Line::to_row));
                 let table = format_table(&["TIME", "INDEX", "KEY", "BOARD", "CHANGE"], &rows);
-                match table.split_once('\n') {
-                    _ if !has_begun => print_line(&table),
-                    Some((_head, rows)) => print_line(rows),
-                    None => {}
+                if is_first {
+                    print_line(&table);
+                } else if let Some((_head, rows)) = table.split_once('\n') {
+                    print_line(rows);
                 }
             }
         }

@@ -18,9 +18,10 @@ impl Writer {
     /// A crash leaves a segment beyond the end of the manifest, and an outdated manifest leaves many.
     /// New segments need their place.
     pub(super) fn set_aside_later_segments(&self) -> io::Result<()> {
-        let (names, end) = (self.disk().list()?, self.manifest.spans.last().map(|it| it.end.index));
+        let names = self.disk().list()?;
+        let end = self.manifest.spans.last().map(|it| it.end.index);
         let segments = names.iter().filter_map(|it| parse_segment_name(it));
-        for segment in segments.filter(|it| Some(it.index) >= end) {
+        for segment in segments.filter(|it| end.is_none_or(|end| it.index >= end)) {
             let name = segment_name(segment);
             let free =
                 (1..).map(|number| set_aside_name(&name, number)).find(|it| !names.contains(it));
@@ -52,17 +53,24 @@ impl Writer {
     pub(super) fn expire(&mut self) -> io::Result<()> {
         self.expire_bases()?;
         let (leftovers, clock_ms) = (&self.manifest.leftovers, self.manifest.retention.clock_ms);
-        let due =
-            Vec::from_iter(leftovers.iter().filter(|it| *it.1 <= clock_ms).map(|it| it.0.clone()));
+        let due = leftovers.iter().filter(|(_, due_ms)| **due_ms <= clock_ms);
+        let due = Vec::from_iter(due.map(|(name, _)| name.clone()));
         if due.is_empty() {
             return Ok(());
         }
         // On a full disk, the files must go before the manifest can say so.
-        self.save().or_else(|error| match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Ok(()),
-            _ => Err(error),
-        })?;
-        let gone = Vec::from_iter(due.into_iter().filter(|name| self.delete_leftover(name)));
+        if let Err(error) = self.save()
+            && !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+        {
+            return Err(error);
+        }
+        let mut gone = Vec::new();
+        for name in due {
+            let is_gone = self.delete_leftover(&name);
+            if is_gone {
+                gone.push(name);
+            }
+        }
         if !gone.is_empty() {
             self.disk().sync_directory()?;
             self.manifest.leftovers.retain(|name, _| gone.binary_search(name).is_err());
@@ -73,13 +81,17 @@ impl Writer {
     /// Keeps the newest whole base before which nothing is promised, and all after it.
     fn expire_bases(&mut self) -> io::Result<()> {
         let is_usable = |index: u64| {
-            Some(index) <= self.saved_base
-                && Some(index) > self.unverified_base
-                && !self.damage.iter().any(|it| it.is_base && it.index == index)
+            let is_saved = self.saved_base.is_some_and(|saved| index <= saved);
+            let is_verified = self.unverified_base.is_none_or(|unverified| index > unverified);
+            let is_damaged = self.damage.iter().any(|it| it.is_base && it.index == index);
+            is_saved && is_verified && !is_damaged
         };
         let candidates = (1..).zip(self.manifest.bases_past_promise());
-        let newest = candidates.filter(|it| is_usable(it.1.index)).last();
-        let Some((expired, &oldest)) = newest.filter(|_| !self.is_damaged) else { return Ok(()) };
+        let newest = candidates.filter(|(_, base)| is_usable(base.index)).last();
+        let Some((expired, &oldest)) = newest else { return Ok(()) };
+        if self.is_damaged {
+            return Ok(());
+        }
         sim::probe("an archive deletes an old base");
         self.adopt_unlisted_files()?;
         let (names, segments) = (self.disk().list()?, self.directory.files().segments()?);
@@ -90,7 +102,8 @@ impl Writer {
                 self.manifest.leftovers.insert(name, self.manifest.retention.clock_ms);
             }
         }
-        (self.segment, self.saved_ms) = (None, None);
+        self.segment = None;
+        self.mark_unsaved();
         tracing::info!(
             "the moments before {} (entry {}) have expired, by a retention of {}",
             format_timestamp(oldest.taken_ms),
@@ -112,7 +125,8 @@ impl Writer {
                 return self.directory.check().is_ok();
             }
             Err(error) => {
-                if self.stuck.insert(name.to_owned()) {
+                let is_first_failure = self.stuck.insert(name.to_owned());
+                if is_first_failure {
                     tracing::warn!(
                         "cannot delete {name}, which has expired: {error}; trying again"
                     );
