@@ -1,5 +1,9 @@
 //! `leaderboard backup`: its options, and the commands for backup files.
 //!
+//! A *backup file* has the state of one moment. An *archive* is a directory with such files and the
+//! log between them, so a replay can produce a past state. An *erasure* removes a player from all
+//! boards. By default a past state leaves out the players who were erased later.
+//!
 //! | module | contents |
 //! |---|---|
 //! | [`archive`] | the files of a continuous backup, and the replay of their log |
@@ -90,6 +94,7 @@ pub(crate) struct BackupArgs {
 }
 
 impl BackupArgs {
+    /// Whether the command runs until it is stopped, and writes a log.
     pub(crate) const fn is_service(&self) -> bool {
         matches!(self.what, BackupCommand::Follow(_))
     }
@@ -163,6 +168,8 @@ impl PastArgs {
         self.point.get().is_some()
     }
 
+    /// Rebuilds the chosen state from an archive, a stopped node's directory or a backup file.
+    /// Without `--at` or `--before`, that is the last state there.
     fn replay(self, dir: &Path) -> Result<Replay, Failure> {
         let source = Source::open(dir)?;
         let mut replay = Replay::at(&source, source.resolve(self.point.get())?)?;
@@ -200,9 +207,11 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
         BackupCommand::Follow(args) => follow::run(args).await,
         BackupCommand::History(args) => change_history::run(args).await,
         BackupCommand::RestoreBoard(args) => undo::run(args).await,
+        // The last state of a stopped node.
         BackupCommand::Save { file, data_dir: Some(dir), past, .. } if !past.is_given() => {
             save_offline(file, |to| save_from_data_dir(dir, to))
         }
+        // A past state of a stopped node, or any state of an archive.
         BackupCommand::Save { file, data_dir: Some(dir), past, .. }
         | BackupCommand::Save { file, archive: Some(dir), past, .. } => save_offline(file, |to| {
             past.replay(dir).and_then(|it| write_file(to, |file| it.write(file)))
@@ -213,6 +222,7 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
                     .to_owned();
             Err(Failure { exit_code: BAD_USAGE, message })
         }
+        // The current state of a running cluster.
         BackupCommand::Save { file, stale, endpoints, .. } => {
             let client = endpoints.client()?;
             if file == Path::new("-") && console::is_terminal(&io::stdout()) {
@@ -235,7 +245,8 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
 
 fn verify_archive(dir: &Path) -> Result<(), Failure> {
     let mut source = Source::open(dir)?;
-    source.last_index()?;
+    source.last_index()?; // This fails if the archive has nothing to restore yet.
+    // A running `backup follow` may have deleted expired files meanwhile, which looks like damage.
     while let Err(damage) = scrub::verify(&source) {
         let Some(newer) = source.reopen_after_expiry() else { return Err(damage) };
         source = newer;
@@ -244,6 +255,8 @@ fn verify_archive(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Saves a backup without a running cluster. `write` fills a temporary file, which gets its name
+/// only after it has passed `verify`.
 fn save_offline(
     file: &Path,
     write: impl FnOnce(&PartialFile) -> Result<BufWriter<Draft<'static>>, Failure>,
@@ -265,6 +278,7 @@ fn write_file(
     Ok(file)
 }
 
+/// Downloads a backup. With `stale`, one node sends its own state, even if that is out of date.
 async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestError> {
     let save_from = async |client: &Client, stale: bool| {
         let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
@@ -277,6 +291,8 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
         }
     };
     match save_from(client, stale).await {
+        // The cluster may be unable to elect a leader, because its nodes have lost their log files.
+        // Their memory still has the state, so a stale backup of the best one is the fallback.
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
             let Some(BackupSource { node, address, doubt }) =
                 missing_logs::find_backup_source(client).await
@@ -305,7 +321,8 @@ fn verify_backup_of_one_node(file: &Path) -> Result<String, Failure> {
     Ok(about)
 }
 
-/// For the choice among several nodes: a longer log of an earlier term can lack acknowledged writes.
+/// Helps the operator to choose among the backups of several nodes. The term is shown too, because
+/// a longer log of an earlier term can lack acknowledged writes.
 fn tell_last_entry(BackupHead { position, .. }: &BackupHead) {
     tell(&format!(
         "this node's state ends in term {}, at entry {}",
@@ -358,7 +375,7 @@ fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'s
     write_file(to, |file| head.write(file).and_then(|()| state.write(file)))
 }
 
-/// A backup that is known to be whole.
+/// Opens the backup to restore: a past state that a replay has built, or a file that was verified.
 fn open_backup(file: &Path, past: PastArgs) -> Result<Box<dyn Read>, Failure> {
     let failed = |error: io::Error| file_failure(file, &error);
     refuse_pipe(file)?;
@@ -389,6 +406,7 @@ fn restore(file: &Path, past: PastArgs, args: &RestoreArgs) -> Result<(), Failur
             head.cluster
         )));
     }
+
     let peers = peers::member_map("--peers", args.peers.clone()).map_err(usage)?;
     // The address where the node will listen does not matter for its directory.
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -398,7 +416,9 @@ fn restore(file: &Path, past: PastArgs, args: &RestoreArgs) -> Result<(), Failur
         exit_code: exit::code_of(&error),
         message: error.to_string(),
     })?;
+
     print_line(&format!("{} is ready for node {}", args.data_dir.display(), args.id.get()));
+    // For a past state, `PastArgs::replay` has already told the operator about later erasures.
     if !past.is_given() {
         tell(&unknown_after(EntryId::new(head.position, head.taken)));
     }

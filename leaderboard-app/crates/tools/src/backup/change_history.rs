@@ -1,7 +1,11 @@
 //! `leaderboard backup history`: what administrators have changed, or the scores of a board or
 //! of a player. It replays the log, because only the state can tell what a command did.
 //!
-//! Automatic seals are listed too, but cannot be undone.
+//! The log comes from a *source*: an archive, or the directory of a stopped node. A replay begins
+//! at a *base*, a full state in the source. The lines are printed in *blocks*, to limit the memory.
+//!
+//! An import consists of many commands, and gets one line in each block. A season that was sealed
+//! automatically gets a line too, but that seal cannot be undone.
 
 mod lines;
 
@@ -35,10 +39,11 @@ use crate::exit::Failure;
 use crate::output::{Output, print_progress};
 use crate::scores::input::parse_name;
 
-/// So many lines wait in memory, because a later part of an import changes its line.
+/// The size of a block. Lines wait in memory, because each later command of an import changes the
+/// count in the import's line.
 const BLOCK_LINES: usize = 10_000;
 
-/// The manifest of a backup that runs has the present after this time.
+/// While `backup follow` runs, a moment shows in its archive within this time.
 const LAG_MAX: Duration = Duration::from_secs(4);
 
 pub(super) const HELP: &str = "\
@@ -76,13 +81,15 @@ pub(super) struct HistoryArgs {
 }
 
 impl HistoryArgs {
+    /// Whether the entry lies between `--since` and `--until`, both included.
     fn includes(&self, entry: EntryId) -> bool {
         self.since.is_none_or(|it| !it.previous().includes(entry))
             && self.until.is_none_or(|it| it.includes(entry))
     }
 }
 
-/// Gives a backup that runs a moment to reach `--until`, and warns if the list would end earlier.
+/// Opens the source. If it ends before `--until`, a running `backup follow` gets a moment to catch
+/// up, and then a warning says that the list ends early.
 async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
     let deadline = Instant::now() + LAG_MAX;
     loop {
@@ -102,6 +109,7 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
     }
 }
 
+/// The last moment of the source, if `point` is given and lies after that moment.
 fn end_if_before(source: &Source, point: Option<Point>) -> Option<EntryId> {
     let end = source.manifest.spans.last().map(Span::last_moment);
     match (end, point) {
@@ -112,7 +120,7 @@ fn end_if_before(source: &Source, point: Option<Point>) -> Option<EntryId> {
 
 pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let mut source = open_source(args).await?;
-    source.last_index()?;
+    source.last_index()?; // This fails if the source has no base.
     let mut history = History {
         args,
         printer: Printer::new(args.output),
@@ -122,16 +130,19 @@ pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
         before: None,
         late_start: None,
     };
+
     let mut replay = None;
     let listed = loop {
         let listed = history.list(&source, &mut replay);
         if listed.is_ok() {
             break listed;
         }
+        // A running `backup follow` may have deleted expired files under the replay.
         let Some(newer) = source.reopen_after_expiry() else { break listed };
         source = newer;
         print_progress("warning: the oldest part of the archive has expired meanwhile");
     };
+    // Even after a failure, print the lines that the replay has found.
     if replay.is_some() {
         history.print_block(true);
     }
@@ -155,22 +166,25 @@ pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
 
 #[derive(Default)]
 struct Import {
-    /// The place of its line in this block, and the scores in it.
+    /// The index of the import's line in this block, and the number of scores that the line counts.
     line: Option<(usize, u64)>,
+    /// Whether the import had a line in the block before.
     is_continued: bool,
 }
 
 struct History<'a> {
     args: &'a HistoryArgs,
     printer: Printer,
+    /// The lines of the current block.
     lines: Vec<Line>,
-    /// The imports into each board in this block of lines, and in the one before.
+    /// The imports of this block and of the block before, by import number and board.
     imports: BTreeMap<(NonZeroU64, Option<String>), Import>,
-    /// Whether the board of `--board` has existed, or was named.
+    /// Whether the board of `--board` has existed, or a command has named it.
     knows_board: bool,
-    /// The board of the current command, before it.
+    /// The board of the current command, as it was before that command.
     before: Option<BoardSummary>,
-    /// The last entry that the source lacks, while the list is empty and no warning has named it.
+    /// Set if the source lacks the beginning of the log, to the last entry that it lacks. It causes
+    /// a warning only if the list stays empty, so the first printed line clears it.
     late_start: Option<EntryId>,
 }
 
@@ -191,10 +205,12 @@ impl Observer for History<'_> {
             (Some(wanted), Some(named)) => wanted != named,
             _ => false,
         };
+        // A replayed response answers a repeated idempotency key, so the command did nothing.
         if response.replayed || is_other_board {
             return Ok(());
         }
         self.knows_board |= action.board().is_some();
+
         let board = || action.board().map(str::to_owned);
         let line = |change, details| Line {
             entry,
@@ -209,9 +225,11 @@ impl Observer for History<'_> {
             is_overwrite || matches!(action, Action::Vote { .. } | Action::Submit { .. });
         let lists_scores = self.args.scores || player.is_some();
         if is_overwrite && lists_scores {
+            // The command sets rows directly, and the list is one of scores.
             let change = self.describe_overwrite_of_player(state, action, outcomes);
             self.lines.extend(change.map(|change| line(change, Details::None)));
         } else if !has_scores {
+            // A command without scores: a change, such as a ban or a deleted board.
             let is_wanted = match player {
                 Some(player) => names_player(action, player),
                 None => !is_routine(&logged.command),
@@ -224,8 +242,10 @@ impl Observer for History<'_> {
                 self.lines.push(line(change, undone.map_or(Details::None, Details::Undo)));
             }
         } else if lists_scores {
+            // Votes or submissions in a list of scores: each score gets a line.
             let (scores, board) = (action.scores(), board_of(state, action));
             let listed = if self.args.includes(entry) { &*scores } else { &[] };
+            // A command has an outcome for each score, or a single one for all: hence `cycle`.
             for (score, &outcome) in listed.iter().zip(outcomes.iter().cycle()) {
                 if player.is_none_or(|it| it == score.player)
                     && (outcome.is_ok() || !self.args.scores)
@@ -237,6 +257,8 @@ impl Observer for History<'_> {
         } else if let Some(import) = provenance.import
             && outcomes.iter().any(Result::is_ok)
         {
+            // A part of an import in the list of changes. With the offset 0 a new import begins,
+            // even if an earlier import had the same number.
             if provenance.import_offset == Some(0) {
                 self.imports.remove(&(import, board()));
             }
@@ -249,6 +271,7 @@ impl Observer for History<'_> {
             let what = if import.is_continued { "more score" } else { "score" };
             self.lines[*at].change = describe_import(action, &pluralize(*scores, what));
         }
+
         if !lists_scores {
             self.add_automatic_seals(state, entry, action);
         }
@@ -265,7 +288,8 @@ impl Observer for History<'_> {
 }
 
 impl History<'_> {
-    /// Goes on from `replay`, or begins at the last base before `--since`.
+    /// Replays the source up to `--until`, and collects the lines. It continues `replay` if there
+    /// is one. Otherwise it begins at the last base before `--since`, or else at the oldest base.
     fn list(&mut self, source: &Source, replay: &mut Option<Replay>) -> Result<(), Failure> {
         let resolve = |point: Option<Point>| source.resolve(Some(point?)).ok();
         let replay = match replay {
@@ -275,6 +299,7 @@ impl History<'_> {
                 let since = resolve(since).unwrap_or(0);
                 let base = bases.iter().rfind(|it| it.index <= since).unwrap_or(&bases[0]);
                 let start = Replay::at(source, base.index)?;
+                // Warn at once if the oldest base is later than the time that was asked for.
                 let wanted = self.args.since.map(|it| ("--since", it.previous()));
                 if let Some((option, point)) = wanted.or(self.args.until.map(|it| ("--until", it)))
                     && !point.includes(start.last)
@@ -294,7 +319,8 @@ impl History<'_> {
         replay.run_through(source, resolve(self.args.until).unwrap_or(u64::MAX), self)
     }
 
-    /// What an overwrite has made of the score of `--player`. It is no submission, so `--scores` lacks it.
+    /// What an overwrite has made of the score of `--player`. An overwrite is no submission, so
+    /// `--scores` does not list it.
     fn describe_overwrite_of_player(
         &self,
         state: &Leaderboard,
@@ -312,12 +338,14 @@ impl History<'_> {
     }
 
     fn print_block(&mut self, is_last: bool) {
+        // The replay begins at a base, so it may have produced lines from before `--since`.
         self.lines.retain(|it| self.args.includes(it.entry));
         if !self.lines.is_empty() {
             self.late_start = None;
         }
         self.printer.print(&self.lines, is_last);
         self.lines.clear();
+        // An import that had a line in this block may continue in the next. Forget the others.
         self.imports.retain(|_, import| {
             import.is_continued = true;
             let had_line = import.line.is_some();

@@ -1,7 +1,14 @@
-//! `leaderboard backup follow`: the continuous backup. One loop copies the log, one takes base
-//! backups and one looks for damage, so that the log never waits for long work.
+//! `leaderboard backup follow`: the continuous backup into a directory, the *archive*.
 //!
-//! An archive never mixes two clusters, not even two restores of one backup file.
+//! Three loops share the archive's writer, so that the log never waits for long work:
+//!
+//! - `copy_log` appends the cluster's log. Its requests also report the archive's health to the
+//!   nodes.
+//! - `take_bases` downloads a *base*, a full backup, whenever the writer says that one is due.
+//! - `scrub` reads the whole archive to find damage.
+//!
+//! An archive never mixes two clusters. Two clusters that were restored from one backup file have
+//! the same id, so the ids of their members' data directories (*directories*) are compared too.
 
 use std::convert::Infallible;
 use std::io;
@@ -31,7 +38,8 @@ use crate::exit::{FAILED, Failure, REFUSED_FOR_SAFETY};
 /// The pause after the end of the log, and after a failure.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// A base that fails may fill the disk each time, and so stop the log for a moment.
+/// The pause after a failed base doubles up to this limit. Each attempt may fill the disk, and so
+/// stop the copying of the log for a moment.
 const BASE_PAUSE_MAX: Duration = Duration::from_mins(10);
 
 /// How often a lasting failure is logged.
@@ -40,7 +48,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 /// Writes that fail for so long are reported to the nodes.
 const UNWRITABLE_TIME: Duration = Duration::from_secs(3);
 
-/// The pause between two scrubs is so many times as long as a scrub, and no shorter than the minimum.
+/// The pause after a scrub is the scrub's duration times this factor, but at least the minimum.
 const SCRUB_PAUSE_FACTOR: u32 = 100;
 const SCRUB_PAUSE_MIN: Duration = Duration::from_secs(10);
 
@@ -123,11 +131,13 @@ async fn blocking<T: Send + 'static>(
 /// Logs that all is well once, and what is wrong once a minute.
 #[derive(Default)]
 struct HealthLog {
+    /// When the last warning was logged, unless all has been well since.
     warned: Option<Instant>,
     has_logged_current: bool,
 }
 
 impl HealthLog {
+    /// `end` is the archive's cluster id and last entry.
     fn tell(&mut self, report: Report, end: Option<(u128, EntryId)>) {
         match report {
             Report::Current if !self.has_logged_current => {
@@ -149,12 +159,14 @@ impl HealthLog {
     }
 }
 
+/// Why writes to the archive fail, and from when on that is reported to the nodes.
 #[derive(Clone, Copy)]
 struct WriteFailure {
     trouble: BackupTrouble,
     report_from: Instant,
 }
 
+/// How far one batch has brought the archive.
 #[derive(PartialEq)]
 enum Copied {
     ToEndOfLog,
@@ -168,6 +180,7 @@ struct BackupFollower {
 }
 
 impl BackupFollower {
+    /// Runs `work` with the writer on a blocking thread, and publishes the writer's progress.
     async fn write<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Writer) -> io::Result<T> + Send + 'static,
@@ -182,6 +195,7 @@ impl BackupFollower {
         blocking(work).await
     }
 
+    /// Copies the log batch by batch. Returns only with a failure that no retry can mend.
     async fn copy_log(&self, mut reader: LogReader, dir: &Path) -> Failure {
         let (opened, mut log, mut is_at_end) = (Instant::now(), HealthLog::default(), false);
         let mut failing = None::<WriteFailure>;
@@ -199,6 +213,7 @@ impl BackupFollower {
             if is_at_end {
                 log.tell(report, end);
             }
+
             let copied = match reader.read(end, report).await {
                 Err(ReadError::Refused(failure)) => return failure,
                 Err(ReadError::Unavailable(why)) => Err(format!("cannot read the log: {why}")),
@@ -215,10 +230,12 @@ impl BackupFollower {
                     failing = match &stored {
                         Ok(()) => None,
                         Err(error) => match DirectoryRefusal::of(error) {
+                            // The directory was unmounted or moved, and may come back.
                             Some(DirectoryRefusal::Displaced(_)) => Some(WriteFailure {
                                 trouble: BackupTrouble::Displaced,
                                 report_from: Instant::now(),
                             }),
+                            // Another archive may have taken the place of this one.
                             Some(_) => return archive_failure(dir, error),
                             None => {
                                 let if_first = Instant::now() + UNWRITABLE_TIME;
@@ -237,6 +254,7 @@ impl BackupFollower {
                     }
                 }
             };
+
             is_at_end = copied == Ok(Copied::ToEndOfLog);
             if let Err(why) = &copied {
                 log.warn(&format!("{why}; trying again"));
@@ -250,7 +268,8 @@ impl BackupFollower {
     async fn scrub(&self) -> Infallible {
         loop {
             let begun = Instant::now();
-            // If the directory cannot be read, the other loops say so.
+            // The reading happens between `begin_scrub` and `end_scrub`, without the writer's lock.
+            // An error is ignored: if the directory cannot be read, the other loops say so.
             if let Ok(scrub) = self.write(Writer::begin_scrub).await
                 && let Ok((damage, scrub)) = blocking(|| Ok((scrub.find_damage(0)?, scrub))).await
             {
@@ -286,13 +305,15 @@ impl BackupFollower {
                     pause = BASE_PAUSE_MAX.min(2 * pause);
                 }
             }
-            // Only a round of the log shows that the cluster is still there, and still the same.
+            // Wait for the writer's next progress before another base is taken. Only a new batch
+            // from `copy_log` shows that the cluster is still there, and still the same.
             progress.mark_unchanged();
             let _ = progress.changed().await; // The sender is in `self`.
         }
     }
 
-    /// Returns its index.
+    /// Downloads a base from `endpoint`, adds it to the archive, and returns the base's index.
+    /// `limit` is the time limit for the response to begin.
     async fn take_base(
         &self,
         client: &Client,
@@ -311,11 +332,14 @@ impl BackupFollower {
             let why = "it belongs to another restore of the same backup";
             return Err(RequestError::NotSent(why.to_owned()));
         }
+
         while let Some(piece) = next_frame(&mut body, SILENCE_MAX).await? {
             file = blocking(move || file.write(&piece).map(|()| file)).await.map_err(failed)?;
         }
         let base = blocking(move || file.finish()).await.map_err(failed)?;
-        // Only the log has the time of its entry.
+
+        // The base has the time at which it was taken, and only the log has the time of the base's
+        // last entry. So the base is added only when `copy_log` has reached that entry.
         let has_entry =
             |it: &ArchiveProgress| it.end.is_some_and(|(_, last)| last.index >= base.index);
         drop(self.progress.subscribe().wait_for(has_entry).await);

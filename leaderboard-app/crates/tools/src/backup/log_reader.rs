@@ -1,4 +1,8 @@
-//! Reads the log of a running cluster, from one endpoint for as long as that works.
+//! Reads the log of a running cluster for an archive, from one endpoint for as long as that works.
+//!
+//! Each batch must come from the archive's own cluster. The cluster's id does not prove that,
+//! because two clusters that were restored from one backup file share their id. They differ in
+//! their `Directories`: the ids of their members' data directories.
 
 use std::time::Duration;
 
@@ -13,12 +17,13 @@ use crate::client::Client;
 use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure, REFUSED_FOR_SAFETY};
 
-/// One node may lack entries that another has, and one address may lead to another cluster. A
-/// balancer takes its nodes in turn.
+/// A read makes at least so many attempts before it accepts a gap or fails. One node may lack
+/// entries that another has, and one address may lead to another cluster. Even a single endpoint
+/// needs several attempts, because it may be a balancer, which takes its nodes in turn.
 const ATTEMPTS_MIN: usize = 6;
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// After so long, another node gets the request.
+/// The time limit of a read's first attempt. After it, another node gets the request.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) enum ReadError {
@@ -33,13 +38,14 @@ pub(super) enum ReadError {
 #[derive(Clone, Copy)]
 pub(super) enum Report {
     Nothing,
+    /// The archive is up to date, and can be restored.
     Current,
     Trouble(BackupTrouble),
 }
 
 pub(super) struct LogReader {
     client: Client,
-    /// Those of the cluster that has sent the last batch.
+    /// The directories of the restored cluster that has sent the last batch. Empty if unknown.
     pub(super) directories: Directories,
 }
 
@@ -48,8 +54,11 @@ impl LogReader {
         Self { client: client.with_pool_size(1), directories }
     }
 
-    /// The entries after this one of this cluster. If no node has them any more, or without `after`,
-    /// the batch begins at the end of the log.
+    /// Reads the next batch. `after` is the archive's cluster id and last entry, or `None` for a
+    /// new archive.
+    ///
+    /// For a new archive the batch begins at the end of the log. It also does if no node has the
+    /// entries after `after` any more, which leaves a gap in the archive.
     pub(super) async fn read(
         &mut self,
         after: Option<(u128, EntryId)>,
@@ -60,15 +69,17 @@ impl LogReader {
         let mut limit = FIRST_TIMEOUT;
         let mut place = self.client.current_place();
         loop {
-            // A new archive takes the cluster of its first batch for good.
             let endpoint = self.client.endpoints[place].as_str();
+            // A new archive takes the cluster of its first batch for good, so it first checks that
+            // the endpoints agree on the cluster.
             let checked = match after {
                 None => self.client.check_cluster_to_copy(endpoint, limit).await,
                 Some(_) => Ok(()),
             };
             let attempt = match checked {
                 Ok(()) => self.ask(place, after, report, limit).await,
-                // A later check would pass as soon as the other cluster misses one probe.
+                // The endpoints belong to different clusters. Do not retry: a later check would
+                // pass as soon as the other cluster fails to answer once.
                 Err(RequestError::Failed(failure)) => return Err(ReadError::Refused(failure)),
                 Err(other) => {
                     Err(ReadError::Unavailable(format!("{endpoint}: {}", other.reason())))
@@ -81,10 +92,14 @@ impl LogReader {
                 {
                     return Ok(self.accept((batch, directories)));
                 }
+                // This node lacks the next entries, but another node may still have them.
                 Ok(answer) => answer_with_gap = Some(answer),
+                // A refusal replaces no earlier error, so the read ends as refused only if every
+                // attempt was refused.
                 Err(ReadError::Refused(_)) if error.is_some() => {}
                 Err(why) => error = Some(why),
             }
+
             place = self.client.fail_over(place);
             attempts_left -= 1;
             limit = self.client.timeout;
@@ -98,14 +113,17 @@ impl LogReader {
         }
     }
 
+    /// Remembers the directories of the batch's sender, and returns the batch.
     fn accept(&mut self, (batch, directories): (LogBatch, Directories)) -> LogBatch {
-        // Any other cluster has an id of its own.
+        // Only a restored cluster has such high indexes. Any other cluster has an id of its own,
+        // and needs no directories to be recognized.
         if batch.last().index >= RESTORED_INDEX_MIN {
             self.directories = directories;
         }
         batch
     }
 
+    /// Requests one batch from the endpoint with the index `place`, within the time `limit`.
     async fn ask(
         &self,
         place: usize,
@@ -125,6 +143,7 @@ impl LogReader {
                 format!("/v1/log?after={}&current={is_current}", last.index),
             ),
         };
+
         let endpoint = client.endpoints[place].as_str();
         let unavailable = |why: String| ReadError::Unavailable(format!("{endpoint}: {why}"));
         let refused = |exit_code, why: &str| {
@@ -146,6 +165,7 @@ impl LogReader {
             }
             other => unavailable(other.reason()),
         })?;
+
         let batch = LogBatch::read(&mut &*bytes).map_err(|why| unavailable(why.to_string()))?;
         let directories = directories_in(&headers);
         let is_stranger = self.directories.excludes(&directories);
@@ -162,8 +182,12 @@ pub(super) fn directories_in(headers: &HeaderMap) -> Directories {
     Directories(ids.split(',').filter_map(|it| u128::from_str_radix(it, 16).ok()).collect())
 }
 
-/// Two restores of one backup have the same id, and so has a lone node that has lost entries. Across a
-/// gap no entry can be compared, so the cluster must still have a member that it had before.
+/// Whether `batch` may belong to the log of `cluster`, which the archive has up to `last`.
+/// `is_stranger` means that the sender has none of the directories that the archive knows.
+///
+/// An equal id is not enough: two restores of one backup share their id, and a lone node keeps its
+/// id when it loses entries. So the batch must follow `last` directly. After a gap no entry can be
+/// compared, so the batch must begin later, and the cluster must still have a known member.
 fn may_continue((cluster, last): (u128, EntryId), batch: &LogBatch, is_stranger: bool) -> bool {
     let EntryId { index, term, time_ms } = batch.previous;
     let follows_directly = batch.previous == last;

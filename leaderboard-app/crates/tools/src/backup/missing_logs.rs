@@ -1,5 +1,11 @@
 //! The source of a backup when so many nodes have lost their log files that none can lead.
 //!
+//! A node whose files were deleted while it ran has a *missing log*. It acknowledges nothing more,
+//! but its memory still has the state. This module finds the node with the best such state.
+//!
+//! A node's *view* is its status report. Its *directory id* identifies its data directory, and so
+//! tells it from a replacement with the same node id.
+//!
 //! **The backup has every acknowledged write, or the command says why it may not.** A doubt is no
 //! reason to refuse, because the memory of these nodes may be the last copy.
 
@@ -24,7 +30,8 @@ pub(super) struct BackupSource {
     pub(super) doubt: Option<&'static str>,
 }
 
-/// A successful backup needs this too: it may be that of a new cluster, of nodes that restarted empty.
+/// Warns of each endpoint that has a missing log. That matters after a successful backup too: the
+/// backup may come from a new, empty cluster, which other nodes have formed after a restart.
 pub(super) async fn warn_of_missing_logs(client: &Client) {
     let probe = async |address: &NodeAddress| {
         let refusal =
@@ -39,12 +46,14 @@ pub(super) async fn warn_of_missing_logs(client: &Client) {
     }
 }
 
-/// `None` unless enough nodes without their logs answer.
+/// Asks the endpoints, and the members that they name, for their views, and chooses the source.
+/// Returns `None` unless enough nodes with missing logs answer.
 pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> {
     let view_at = async |address: &NodeAddress| {
         client.fetch_view(address.as_str(), STATUS_TIMEOUT).await.ok().map(|(view, _)| view)
     };
-    // By directory too, because an outdated address may lead to a replaced node with the same id.
+    // The key has the directory id too, because an outdated address may lead to a replaced node
+    // with the same node id.
     let mut nodes = BTreeMap::new();
     let identity = |view: &ClusterView| (view.node, view.directory_id.clone());
     let mut members = Vec::new();
@@ -55,11 +64,13 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> 
     }
     members.sort_by_key(NodeAddress::to_string);
     members.dedup_by_key(|address| address.to_string());
-    // Last, so that a node's own address replaces that of a balancer, which may ask any node.
+    // The members are asked last, so that a node's own address replaces that of a balancer. A
+    // balancer may send the request for the backup to any node.
     for address in &members {
         let Some(view) = view_at(address).await else { continue };
         nodes.insert(identity(&view), (address.clone(), view));
     }
+
     let views = Vec::from_iter(nodes.values().map(|(_, view)| view));
     let source = choose_source(&views)?;
     let (address, _) = nodes.get(&identity(source))?;
@@ -72,8 +83,8 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> 
     Some(BackupSource { node: source.node, address: address.clone(), doubt })
 }
 
-/// The most up-to-date of the missing logs, if they are those of at least half of its voters. `None`
-/// also if that holds for several clusters, because either may be meant.
+/// Chooses the node with the most up-to-date missing log, if at least half of that node's voters
+/// have missing logs. If that holds in several clusters, it chooses none: either may be meant.
 fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &view in views.iter().filter(|view| last_log_position(view).is_some()) {
@@ -90,9 +101,12 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     if is_ambiguous { None } else { Some(first) }
 }
 
-/// A log that would win an election has every acknowledged write (§5.4.1), and the missing logs
-/// acknowledge no more. Half of the voters are too few for that: with one voter more or less, in a
-/// configuration that `source` does not have, the other half may have gone on.
+/// Why the memory of `source` may lack acknowledged writes, or `None` if it has them all.
+///
+/// A log that would win an election has every acknowledged write (§5.4.1), and nodes with missing
+/// logs acknowledge no more. So a majority of the voters must *confirm* the source, with missing
+/// logs that end no later. Exactly half is too few: the other half may have gone on in a
+/// configuration with one voter more or less, of which `source` does not know.
 fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static str> {
     let missing = source.missing_log().expect("a source has lost its log");
     if missing.joint {
@@ -103,7 +117,8 @@ fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static s
     }
     let end = (missing.last_term, missing.last_index);
     let confirms = |view: &ClusterView| {
-        // By directory, because a replaced node has the id of a voter that may have acknowledged more.
+        // Compare directory ids: a replacement has the node id of a voter that may have
+        // acknowledged more.
         missing.voter_directories.contains(&view.directory_id)
             // A damaged log has lost entries that it had acknowledged.
             && !view.log.degraded

@@ -1,5 +1,7 @@
 //! Marks a data directory as being restored while the backup is still being read, which can take
 //! minutes. If the command is killed meanwhile, a node does not start empty there.
+//!
+//! The *mark* is the subdirectory `WRITING`, in which the restore later writes the log.
 
 use std::fs;
 use std::io;
@@ -13,18 +15,20 @@ use crate::exit::Failure;
 const DIRECTORY_MODE: u32 = 0o700;
 const LOCK: &str = "LOCK";
 
-/// Runs `restore`. If that returns an error, the mark goes again.
+/// Marks `dir` if it is new or empty, and runs `restore`. If that fails, the mark is removed.
 pub(super) fn with_mark(
     dir: &Path,
     restore: impl FnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let is_new = !dir.exists();
-    // The restore itself judges any other directory, and reports one that cannot be written.
+    // A simulated node has no real directory to mark. A directory that has files, or that cannot
+    // be written, is left to the restore itself, which reports what is wrong with it.
     if raft_env::is_simulated() || !(is_new || is_empty(dir)) || mark(dir).is_err() {
         return restore();
     }
     restore().inspect_err(|_| {
-        // Only empty directories: another restore may be at work, or a node may hold the lock.
+        // `remove_dir` removes only an empty directory. That matters, because another restore may
+        // be writing into the mark, or a node may hold the lock file in `dir`.
         if fs::remove_dir(dir.join(WRITING)).is_ok() && is_new {
             let _ = fs::remove_dir(dir);
         }

@@ -1,5 +1,9 @@
-//! The directory that a backup has opened and locked, and its manifest. Nothing is changed while the
-//! path leads elsewhere, and no manifest is replaced that this process has neither read nor written.
+//! The directory that a backup has opened and locked, and its *manifest*, the file that lists what
+//! the archive has.
+//!
+//! The directory can be unmounted, moved or replaced while the backup runs. So the writer calls
+//! `Directory::check` before it changes files. It then changes nothing while the path leads
+//! elsewhere, and replaces no manifest that this process has neither read nor written.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +19,7 @@ const LOCK_FILE: &str = "LOCK";
 /// Why a directory is not written to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DirectoryRefusal {
-    /// It may come back.
+    /// The path leads to no archive at the moment. The directory may come back.
     #[error("{} is no longer the directory that the backup has opened: it was unmounted, moved or deleted. Put it back; or restart the backup, which continues the archive that it finds, or begins a new one", .0.display())]
     Displaced(PathBuf),
     #[error(
@@ -27,6 +31,7 @@ pub(crate) enum DirectoryRefusal {
 }
 
 impl DirectoryRefusal {
+    /// The refusal inside this error, if it has one.
     pub(crate) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
@@ -35,7 +40,8 @@ impl DirectoryRefusal {
 pub(super) struct Directory {
     pub(super) path: PathBuf,
     pub(super) disk: Arc<dyn Disk>,
-    /// What the manifest's file may have: after a failed write, the old line or the new one.
+    /// The contents that the manifest's file may have, each an encoded manifest of one line. There
+    /// are several after a write, because a failed write leaves either the old line or the new one.
     lines: Vec<String>,
 }
 
@@ -63,11 +69,14 @@ impl Directory {
         Files::Disk(Arc::clone(&self.disk))
     }
 
-    /// Fails with a [`DirectoryRefusal`] unless the directory and its manifest are still the own ones.
+    /// Fails with a [`DirectoryRefusal`] unless the path still leads to the opened directory, and
+    /// no other process has written the manifest there.
     pub(super) fn check(&mut self) -> io::Result<()> {
+        // If the lock file at the path is the one that was opened, so is the directory.
         let is_in_place = || self.disk.is_in_place(LOCK_FILE);
         if !is_in_place() {
-            // The own directory may have come back just now.
+            // The opened directory may have come back just now, and its manifest must not be taken
+            // for that of another archive. So the lock file is checked a second time.
             let has_archive = self.path.join(manifest::FILE).exists() && !is_in_place();
             let displaced = DirectoryRefusal::Displaced(self.path.clone());
             return Err(io::Error::other(if has_archive {
@@ -80,7 +89,7 @@ impl Directory {
             Ok(Some(line)) if self.lines.contains(&line) => self.lines = vec![line],
             Ok(Some(_)) => return Err(io::Error::other(DirectoryRefusal::Replaced)),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            // The next save repairs it.
+            // The manifest is missing or damaged. The next save writes it anew.
             _ => self.lines.clear(),
         }
         Ok(())

@@ -1,4 +1,9 @@
 //! Takes the persons who were erased later out of a past state.
+//!
+//! An *erasure* removes a player from all boards, and a restore must not bring that player back. So
+//! the log after the past state is searched for erasures. An erasure names the *id* that the player
+//! had at that time, and renames change ids. The search therefore tracks the *owner* of each id:
+//! the player who holds it, named by the id that this player has in the past state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,24 +23,29 @@ use super::replay::{Observer, Replay};
 use super::source::Source;
 use crate::exit::Failure;
 
-/// What a source knows of the erasures after a state. It names players by their ids in that state.
+/// What the log says about the erasures after the past state.
 #[derive(Default)]
 struct LaterErasures {
+    /// The erased players, by their ids in the past state.
     erased: BTreeSet<String>,
-    /// The ids that were erased after their players had got other ones.
+    /// The ids that were erased after a rename had changed their owner. The past state may still
+    /// show such an id, for a player who was not erased.
     vacated: BTreeSet<String>,
-    /// The players whose last ban was lifted. The list of bans outlasts an erasure.
+    /// The players whose last ban was lifted. An erasure leaves a player in the list of bans, so
+    /// these players must be taken out of that list separately.
     unbanned: BTreeSet<String>,
-    /// For each id that a rename has touched: its player, if the state has them.
+    /// The owner of each id that a rename has touched. `None` if no player of the past state holds
+    /// the id.
     owners: BTreeMap<String, Option<String>>,
-    /// For each id that a rename has taken: those who had it before, and had lost their rows.
+    /// For each id that a player was renamed to: its earlier owners, who had lost their rows by
+    /// then. An erasure of the id applies to them too.
     earlier_owners: BTreeMap<String, Vec<String>>,
     /// Why some erasures may be unknown.
     blind_spots: Vec<String>,
 }
 
-/// Applies the later erasures that the source has. Returns what to tell the operator, also of those
-/// that it cannot know.
+/// Applies to `past` the later erasures that the source has. Returns notes for the operator, which
+/// also say where the source cannot know of erasures.
 pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<String> {
     let found = LaterErasures::find(source, past.clone());
     let mut count = 0;
@@ -46,6 +56,7 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
             count += 1;
         }
     }
+
     let mut notes = Vec::new();
     if count > 0 {
         let players = pluralize(count, "player");
@@ -65,15 +76,17 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
     notes
 }
 
-/// Returns whether it has changed the state.
+/// Applies an action to the state, at the position of its last entry. Returns whether the action
+/// has changed the state.
 fn apply(Replay { state, last, .. }: &mut Replay, action: Action<'_>) -> bool {
-    // In this version, an erasure clears the reason of a ban, however old the state is.
+    // With the rules of version 10, an erasure also clears the reason of a ban. They are used
+    // however old the state is.
     let command = Command::from(action).encode(Version::V10);
     let entry = AppliedEntry::new(last.position(), Timestamp(last.time_ms), command);
     state.apply_entry(&entry).outcome().is_ok()
 }
 
-/// Says that a source ends here.
+/// The note that a source which ends at `end` lacks the later erasures.
 pub(crate) fn unknown_after(end: EntryId) -> String {
     let end = format_moment(end);
     format!(
@@ -82,10 +95,12 @@ pub(crate) fn unknown_after(end: EntryId) -> String {
 }
 
 impl LaterErasures {
-    /// Replays the rest of the source, because only the state can tell whether a rename took effect.
+    /// Replays the rest of the source, because only the state can tell whether a rename took
+    /// effect.
     fn find(source: &Source, mut replay: Replay) -> Self {
         let mut found = Self::default();
         while let Err(failure) = replay.run_through(source, u64::MAX, &mut found) {
+            // The log cannot be read here. Go on from the next base (a full state) that is whole.
             let (last, why) = (replay.last, failure.message.lines().next().unwrap_or_default());
             let mut later = source.manifest.bases.iter().filter(|it| it.index > last.index);
             let next = later.find_map(|it| Replay::at(source, it.index).ok());
@@ -100,6 +115,7 @@ impl LaterErasures {
         found
     }
 
+    /// An id that no rename has touched still belongs to the player who has it in the past state.
     fn owner(&self, id: &str) -> Option<String> {
         match self.owners.get(id) {
             Some(owner) => owner.clone(),
@@ -134,7 +150,9 @@ impl Observer for LaterErasures {
         response: &Response,
     ) -> Result<(), Failure> {
         match (&logged.command.action, response.outcomes.as_slice()) {
+            // The response to a repeated idempotency key: the command did nothing.
             _ if response.replayed => {}
+            // An erasure counts even if it found no rows, because the past state may have some.
             (
                 Action::RemovePlayer { board: None, player },
                 [Ok(_) | Err(Refusal::UnknownPlayer)],
@@ -159,6 +177,8 @@ impl Observer for LaterErasures {
         Ok(())
     }
 
+    // After a gap in the log, a command's outcome is unknown until the next base. An erasure counts
+    // whatever its outcome was.
     fn undecided(&mut self, _: EntryId, logged: &Logged<'_>) {
         if let Action::RemovePlayer { board: None, player } = logged.command.action {
             self.erase(player);

@@ -1,4 +1,7 @@
 //! The files of an archive: their names, and reading them while a backup runs.
+//!
+//! A *base* is a full backup. A *segment* is a part of the log, and is named after the entry before
+//! its first one. The parsers accept only the exact names that this module writes.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
@@ -39,14 +42,17 @@ pub(super) fn is_set_aside(name: &str) -> bool {
     parse_segment_name(segment).is_some() && number.parse::<u64>().is_ok()
 }
 
-/// A directory to read. A real [`Disk`] would need its lock.
+/// A directory to read. Opening a real [`Disk`] takes the directory's lock, which a running backup
+/// holds. So other processes read through plain paths.
 #[derive(Clone)]
 pub(super) enum Files {
     Directory(PathBuf),
+    /// The writer's own disk, or a simulated one.
     Disk(Arc<dyn Disk>),
 }
 
 impl Files {
+    /// The directory at this path, or in a simulation the disk that stands for it.
     pub(super) fn at(dir: &Path) -> Self {
         raft_env::disk(dir).map_or_else(|| Self::Directory(dir.to_owned()), Self::Disk)
     }
@@ -87,7 +93,7 @@ impl Sequential {
         Self { file, offset: 0 }
     }
 
-    /// Creates a file in place of one that a failed attempt has left.
+    /// Creates a file. If a failed attempt has left a file with this name, it is replaced.
     pub(super) fn create(disk: &dyn Disk, name: &str) -> io::Result<Self> {
         let _ = disk.remove(name); // If it stays, the next line fails.
         disk.create(name).map(Self::new)

@@ -1,5 +1,10 @@
-//! The file `ARCHIVE`: what an archive has. It is replaced atomically, and has the same line twice:
-//! the XXH3 of the rest in 16 hexadecimal digits, the version 1, and JSON, with spaces between.
+//! The *manifest*, the file `ARCHIVE`, which lists what an archive has: its *bases*, which are full
+//! backups, and the spans of its log. The log is stored in *segments*, files that are named after
+//! the entry before their first one. A *moment* is a past state that can be restored from these.
+//!
+//! The file is replaced atomically. It has the same line twice, so that one copy may be damaged.
+//! The line is `<checksum> 1 <JSON>`: the XXH3 of the rest in 16 hexadecimal digits, the version of
+//! the format, and the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
@@ -18,10 +23,11 @@ pub(super) const TEMPORARY_FILE: &str = "ARCHIVE.tmp";
 const VERSION: &str = "1 ";
 const BYTES_MAX: u64 = 64 << 20;
 
-/// A restored cluster skips so many indexes.
+/// A restore skips so many indexes, so a log with this index or more belongs to a restored cluster.
 pub(crate) const RESTORED_INDEX_MIN: u64 = 1 << 32;
 
-/// Release 0.1.2 ignores and drops the fields that have a default.
+/// The fields with `serde(default)` may be absent: release 0.1.2 does not know them, and drops them
+/// when it rewrites the file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The id of the cluster.
@@ -31,23 +37,25 @@ pub(crate) struct Manifest {
     /// In order.
     pub(crate) bases: Vec<Base>,
     pub(super) log_bytes_since_base: u64,
-    /// The timestamps that entries had before the cluster's time had reached them.
+    /// The ranges of timestamps that entries got from a clock that was ahead of the cluster's time.
     pub(super) stamped_ahead: Vec<RangeInclusive<u64>>,
     #[serde(default)]
     pub(crate) directories: Directories,
     #[serde(default)]
     pub(super) retention: Retention,
-    /// The files that nothing needs, each with the time on the archive's clock at which it is deleted.
+    /// The files that nothing needs, each with the time on the archive's clock at which it is
+    /// deleted.
     #[serde(default)]
     pub(super) leftovers: BTreeMap<String, u64>,
 }
 
-/// The ids of the data directories of a restored cluster. Two restores of one file differ in nothing else.
+/// The ids of the data directories of a restored cluster's members. Two clusters that were restored
+/// from one file differ in nothing else.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Directories(pub(crate) BTreeSet<u128>);
 
 impl Directories {
-    /// Whether both are known, and have no member in common.
+    /// Whether the two sets show different clusters: both are known, and have no member in common.
     pub(crate) fn excludes(&self, other: &Self) -> bool {
         !self.0.is_empty() && !other.0.is_empty() && self.0.is_disjoint(&other.0)
     }
@@ -56,7 +64,7 @@ impl Directories {
 /// For how long an archive keeps a moment.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Retention {
-    /// 0 if it was never recorded.
+    /// The retention, as `--keep` gives it. 0 if it was never recorded.
     pub(super) keep_ms: u64,
     /// The archive's clock, which only advances by time that a backup has seen pass.
     pub(super) clock_ms: u64,
@@ -79,7 +87,7 @@ impl Span {
         (self.start.index..=self.end.index).contains(&index)
     }
 
-    /// Its last entry, with the last time for which that is the right one.
+    /// The span's last entry, with the latest time at which it is known to have been the last one.
     pub(crate) fn last_moment(&self) -> EntryId {
         EntryId { time_ms: self.end.time_ms.max(self.complete_at_ms), ..self.end }
     }
@@ -88,6 +96,7 @@ impl Span {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Base {
     pub(crate) index: u64,
+    /// The wall time at which it was taken.
     pub(crate) taken_ms: u64,
     pub(super) bytes: u64,
     /// The digest of its state, so that no other backup passes for it.
@@ -117,7 +126,8 @@ impl Manifest {
         format!("{VERSION}{}", serde_json::to_string(self).expect("all keys are text"))
     }
 
-    /// Drops the oldest bases, which must not be all, and the log that only they need.
+    /// Drops the `expired` oldest bases, and the log that only they need. At least one base must
+    /// stay. `segments` are the entries after which the segments begin, in order.
     pub(super) fn expire(&mut self, expired: usize, segments: &[EntryId]) {
         let Self { spans, bases, .. } = self;
         bases.drain(..expired);
@@ -126,6 +136,8 @@ impl Manifest {
         // The last span stays, because the next batch must continue it.
         let all_but_last = spans.len().saturating_sub(1);
         spans.drain(..unneeded.min(all_but_last));
+        // Segments are deleted whole. So the first span begins with its last segment that starts at
+        // or before the oldest base. If the base is not before the span's end, the span is emptied.
         if let Some(span) = spans.first_mut() {
             let starts = segments.iter().copied().chain([span.end]);
             let new_start = starts.rev().find(|it| span.has(it.index) && it.index <= oldest);
@@ -133,7 +145,8 @@ impl Manifest {
         }
     }
 
-    /// Whether this is a base or a segment that the manifest lacks.
+    /// Whether `name` is that of a base that is not listed, or of a segment that begins in no span.
+    /// It is false for any other kind of file.
     pub(super) fn lacks_file(&self, name: &str) -> bool {
         let lacks = |start: EntryId| {
             !self.spans.iter().any(|it| (it.start.index..it.end.index).contains(&start.index))
@@ -152,7 +165,7 @@ impl Manifest {
         self.bases.iter().find(|it| span.has(it.index))
     }
 
-    /// The last index whose state is there.
+    /// The last index whose state can be restored. `None` if there is no base.
     pub(crate) fn last_index(&self) -> Option<u64> {
         let base = self.bases.last()?.index;
         Some(self.span_with(base).map_or(base, |span| span.end.index))
@@ -169,7 +182,7 @@ pub(super) fn read_line(files: &Files) -> io::Result<Option<String>> {
 }
 
 pub(super) fn write_line(disk: &dyn Disk, line: &str) -> io::Result<()> {
-    // With two line ends, no damaged byte joins the copies.
+    // Each copy ends with two newlines, so that one damaged byte cannot join the copies.
     let copies = format!("{} {line}\n\n", checksum(line)).repeat(2);
     Draft::create_on(disk, TEMPORARY_FILE, FILE)?.publish_with(copies.as_bytes())
 }

@@ -17,6 +17,7 @@ pub(crate) enum Point {
 }
 
 impl Point {
+    /// The point one entry, or one millisecond, earlier.
     pub(crate) const fn previous(self) -> Self {
         match self {
             Self::Index(index) => Self::Index(index.saturating_sub(1)),
@@ -68,11 +69,12 @@ pub(crate) struct PointArgs {
 }
 
 impl PointArgs {
+    /// The last point that the chosen state includes, if either option is given.
     pub(crate) fn get(self) -> Option<Point> {
         self.at.or(self.before.map(Point::previous))
     }
 
-    /// The entry that `--before` names.
+    /// The index that `--before` names, which is that of the first entry after the chosen state.
     pub(crate) const fn entry_after(self) -> Option<u64> {
         match self.before {
             Some(Point::Index(index)) => Some(index),
@@ -81,16 +83,18 @@ impl PointArgs {
     }
 }
 
-/// Whether a number could be a time of this century: seconds or a finer unit since 1970, or the digits
-/// of a date.
+/// Whether a number could be a time of this century: seconds or a finer unit since 1970, or the
+/// digits of a date.
 pub(super) fn looks_like_time(number: u64) -> bool {
+    // `unit` is the number of units in a second. The range is about 2017 to 2099.
     let is_unix = |unit: u64| (1_500_000_000..4_100_000_000).contains(&(number / unit));
+    // The digits are YYYYMMDD. Dividing by `clock` cuts off a following HHMM or HHMMSS.
     let is_date = |clock: u64| (20_170_000..21_000_000).contains(&(number / clock));
     [1, 1000, 1_000_000, 1_000_000_000].into_iter().any(is_unix)
         || [1, 10_000, 1_000_000].into_iter().any(is_date)
 }
 
-/// An entry for people.
+/// The time and the index of an entry, for messages.
 pub(crate) fn format_moment(entry: EntryId) -> String {
     format!("{} (entry {})", format_timestamp(entry.time_ms), entry.index)
 }

@@ -1,4 +1,8 @@
 //! Replays a [`Source`] with the state machine of the nodes.
+//!
+//! A source has *bases*, which are full states, and *spans*, which are parts of the log without a
+//! gap. A replay loads a base, and applies the entries after it. It cannot cross the gap between
+//! two spans, so after a gap it begins again at the next base.
 
 use std::io::{self, Write};
 
@@ -16,7 +20,8 @@ use super::source::{Source, check_digest};
 use crate::exit::{FAILED, Failure};
 use crate::output::progress;
 
-/// The progress bar reads the clock, which would cost as much as a small entry.
+/// The progress bar is updated once in so many entries. An update reads the clock, which costs as
+/// much as applying a small entry.
 const ENTRIES_PER_TICK: u64 = 64;
 
 /// Sees the commands of a replay.
@@ -24,6 +29,7 @@ pub(crate) trait Observer {
     /// The command is applied next.
     fn before(&mut self, _state: &Leaderboard, _entry: EntryId, _logged: &Logged<'_>) {}
 
+    /// The command was applied, and `state` is the result.
     fn applied(
         &mut self,
         state: &Leaderboard,
@@ -35,7 +41,8 @@ pub(crate) trait Observer {
     /// The outcomes between these two entries are not known.
     fn gap(&mut self, from: EntryId, to: EntryId) -> Result<(), Failure>;
 
-    /// A command at the end of a gap, before the next base.
+    /// A command between a gap and the next base. The log has it, but without a state to apply it
+    /// to, its outcome is unknown.
     fn undecided(&mut self, _entry: EntryId, _logged: &Logged<'_>) {}
 }
 
@@ -45,14 +52,16 @@ pub(crate) struct Replay {
     pub(crate) state: Leaderboard,
     pub(crate) last: EntryId,
     cluster: String,
-    /// The last entry at which the state is known to have been that of the cluster.
+    /// The index of the last entry at which the state is known to have been that of the cluster:
+    /// that of the base, or of the last digest that matched the leader's.
     confirmed: u64,
 }
 
 impl Replay {
-    /// The state right after this entry, from the newest base that is whole.
+    /// The state right after the entry at `index`, replayed from the newest base that is whole.
     pub(crate) fn at(source: &Source, index: u64) -> Result<Self, Failure> {
         let span = source.manifest.span_with(index);
+        // A base is of use only if no gap lies between it and `index`.
         let reach = span.map_or(index, |it| it.start.index)..=index;
         let mut bases =
             source.manifest.bases.iter().rev().filter(|it| reach.contains(&it.index)).peekable();
@@ -76,7 +85,8 @@ impl Replay {
             let (BackupHead { cluster, position, taken }, mut snapshot) = source.open_base(base)?;
             let state = Leaderboard::default().restore(&mut snapshot).map_err(io::Error::other)?;
             check_digest(base, state.digest().get())?;
-            // Only the log has the time of the entry itself.
+            // A base has the time at which it was taken, and only the log has the time of its last
+            // entry. If a span ends with that very entry, the span's time is used.
             let end = source
                 .manifest
                 .span_with(base.index)
@@ -92,7 +102,8 @@ impl Replay {
         load().map_err(|why| source.damaged_base(base, &why))
     }
 
-    /// Goes on to this entry, or to the end of the source. After a gap, the next base replaces the state.
+    /// Continues up to `index`, or to the end of the source. After a gap, the next base replaces
+    /// the state.
     pub(crate) fn run_through(
         &mut self,
         source: &Source,
@@ -101,11 +112,14 @@ impl Replay {
     ) -> Result<(), Failure> {
         for span in source.manifest.spans.iter().take_while(|it| it.start.index <= index) {
             if span.start.index > self.last.index {
+                // A gap lies before this span. Outcomes are unknown up to the span's first base, or
+                // in the whole span if it has no base.
                 let base = source.manifest.first_base_in(span);
                 let next = base.map(|it| Self::load(source, it)).transpose()?;
                 let to = next.as_ref().map_or(span.end, |it| it.last);
                 let before = source.manifest.span_with(self.last.index);
                 observer.gap(before.map_or(self.last, Span::last_moment), to)?;
+                // The range only limits the number of entries, so that none after `to` is read.
                 for (_, entry) in
                     (span.start.index..to.index).zip(source.entries(span, span.start.index))
                 {
@@ -122,6 +136,7 @@ impl Replay {
         Ok(())
     }
 
+    /// Applies the entries of `span` that follow the current state, up to the index `through`.
     pub(crate) fn run(
         &mut self,
         source: &Source,
@@ -154,6 +169,7 @@ impl Replay {
             ));
         }
         self.last = id;
+        // Raft's own entries have no command.
         if command.is_empty() {
             return Ok(());
         }
@@ -167,7 +183,9 @@ impl Replay {
         } else {
             drop(self.state.apply_entry(&entry));
         }
-        // The leader puts its digests into the log.
+
+        // The leader puts digests of its state into the log, and the state machine compares them
+        // with its own. A difference means that this replay has gone wrong.
         let agreement = self.state.agreement();
         if let Some(difference) = agreement.difference() {
             let (index, good) = (difference.here.index.0, self.confirmed);

@@ -1,7 +1,17 @@
 //! **A moment that could be restored stays so until its retention has really passed.**
 //!
-//! So each moment gets a promise when it is stored, on the archive's own clock. No wall clock moves
-//! that clock, and only `--expire-now` shortens a promise.
+//! A *moment* is a past state of the cluster, and the *retention* (`--keep`, `keep_ms`) says how
+//! long the archive keeps it. A wrong wall clock or a mistyped `--keep` must not delete moments
+//! early. So:
+//!
+//! - The archive has its own clock (`clock_ms`). It advances only while a backup runs, by the
+//!   machine's monotonic time.
+//! - When a moment is stored, it gets a *promise*: the time on that clock until which it is kept
+//!   (`until_ms`). Only `--expire-now` shortens a promise.
+//!
+//! Moments are deleted up to a *base*, a full backup. So each base carries the promise for all
+//! moments before it, and `Retention::until_ms` is the promise for the latest moment. A base's
+//! `added_ms` is on the archive's clock too, but its `taken_ms` is a wall time.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -12,10 +22,11 @@ use super::manifest::{Base, Manifest, Retention};
 
 const KEEP_DEFAULT: Duration = Duration::from_hours(7 * 24);
 
-/// A longer step of the monotonic clock was not seen to pass, and may be a jump too.
+/// The most that the archive's clock advances in one step. A longer step of the monotonic clock may
+/// be a jump, because the backup has not seen that time pass.
 const STEP_MAX: Duration = Duration::from_mins(1);
 
-/// How late a deletion may be, beyond the time between two bases.
+/// How late a deletion may be before it is reported. A base gets the time between two bases on top.
 const DELAY_MAX_MS: u64 = 30_000;
 
 pub(super) fn millis(time: Duration) -> u64 {
@@ -27,8 +38,10 @@ fn format_millis(time: u64) -> String {
 }
 
 impl Manifest {
-    /// Takes the `--keep` of a start. A longer one extends the promises, and a shorter one waits for them.
+    /// Applies the `--keep` with which the backup was started, if any. A longer retention extends
+    /// the existing promises. A shorter one leaves them as they are.
     pub(super) fn set_keep(&mut self, keep: Option<Duration>) {
+        // 0 means that no retention is recorded: the archive is new, or from release 0.1.2.
         if self.retention.keep_ms == 0 {
             self.infer_retention(millis(keep.unwrap_or(KEEP_DEFAULT)));
         }
@@ -41,10 +54,14 @@ impl Manifest {
         self.retention.keep_ms = keep_ms;
     }
 
-    /// Release 0.1.2 recorded no retention. If it has kept a base that `keep_ms` would have expired, it
-    /// had a longer one, and all that it has kept counts as promised.
+    /// Sets up the clock and the promises of an archive that has recorded none.
+    ///
+    /// The retention is `keep_ms`, unless the second base is older than that. With `keep_ms`, the
+    /// first base would then have expired, so release 0.1.2 must have run with a longer retention.
+    /// In that case, the age of the oldest base counts as the retention.
     fn infer_retention(&mut self, keep_ms: u64) {
         let Self { bases, spans, .. } = self;
+        // The archive's clock starts at the latest wall time that the archive knows.
         let taken = bases.iter().map(|it| it.taken_ms);
         let clock_ms = taken.chain(spans.last().map(|it| it.complete_at_ms)).max().unwrap_or(0);
         let age = |base: &Base| clock_ms - base.taken_ms;
@@ -60,14 +77,16 @@ impl Manifest {
         self.retention = Retention { keep_ms, clock_ms, until_ms };
     }
 
-    /// Lets time pass, and promises to keep the present.
+    /// Advances the archive's clock, and promises to keep the latest moment for a whole retention.
     pub(super) fn advance_clock(&mut self, elapsed: Duration) {
         let Retention { keep_ms, clock_ms, until_ms } = &mut self.retention;
         *clock_ms = clock_ms.saturating_add(millis(elapsed.min(STEP_MAX)));
         *until_ms = clock_ms.saturating_add(*keep_ms).max(*until_ms);
     }
 
-    /// Cuts all promises down to the retention, by the ages that this time gives.
+    /// `--expire-now`: shortens each promise to what is left of the retention, by the age that the
+    /// base has at the wall time `now_ms`. Files that wait for their deletion (`leftovers`), and
+    /// the latest moment, stay for at most one more retention.
     pub(super) fn expire_now(&mut self, now_ms: u64) {
         let Retention { keep_ms, clock_ms, .. } = self.retention;
         let until = |age_ms| clock_ms.saturating_add(keep_ms.saturating_sub(age_ms));
@@ -80,19 +99,24 @@ impl Manifest {
         self.retention.until_ms = until(0);
     }
 
-    /// The bases before which no moment is promised any more, without the oldest.
+    /// The bases that could become the oldest one, because all promises for the moments before them
+    /// have run out. The base that is the oldest already is left out.
     pub(super) fn bases_past_promise(&self) -> impl Iterator<Item = &Base> {
         self.bases.iter().skip(1).take_while(|it| it.until_ms <= self.retention.clock_ms)
     }
 
-    /// Whether the moments before this base were due, as far as an outdated manifest can tell.
+    /// Whether the writer may have deleted the moments before this base. If the writer could not
+    /// save the manifest, the clock in it is behind. So the base's age by the wall clock counts
+    /// too.
     pub(super) fn may_have_expired_before(&self, base: &Base) -> bool {
         let now_ms = millis(raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default());
         let Retention { keep_ms, clock_ms, .. } = self.retention;
         base.until_ms <= clock_ms || now_ms.saturating_sub(base.taken_ms) >= keep_ms
     }
 
-    /// Whether a file has outlived its promise by the wall clock, as after a long stop, or cannot be deleted.
+    /// Whether files should have been deleted by now, at the wall time `now_ms`. Either the oldest
+    /// moments have outlived their promise by the wall clock, as after a long stop of the backup.
+    /// Or a file that is due cannot be deleted.
     pub(super) fn is_expiry_overdue(&self, now_ms: u64, base_interval: Duration) -> bool {
         let is_late = |base: &Base| {
             let promised = base.until_ms.saturating_sub(base.added_ms).max(self.retention.keep_ms);
@@ -100,6 +124,7 @@ impl Manifest {
             late > millis(base_interval).saturating_add(DELAY_MAX_MS)
         };
         let is_stuck = |due: &u64| self.retention.clock_ms.saturating_sub(*due) > DELAY_MAX_MS;
+        // The second base carries the promise for the oldest moments.
         self.bases.get(1).is_some_and(is_late) || self.leftovers.values().any(is_stuck)
     }
 
@@ -107,7 +132,8 @@ impl Manifest {
         format_millis(self.retention.keep_ms)
     }
 
-    /// What will go and when, while the archive has promised more than its retention.
+    /// A warning that says what will be deleted and when, if `--keep` was shortened and the
+    /// earlier, longer promises still hold.
     pub(super) fn describe_shortening(&self) -> Option<String> {
         let Retention { keep_ms, clock_ms, until_ms } = self.retention;
         let left = |until_ms: u64| until_ms.saturating_sub(clock_ms);

@@ -1,4 +1,5 @@
-//! Finds damage before a restore does. It reads whole files, so it runs beside the writer.
+//! A *scrub* reads an archive's *bases* (full backups) and its log, to find damage before a restore
+//! does. That takes long, so it works on a copy of the manifest while the writer goes on.
 
 use std::io;
 use std::iter::successors;
@@ -19,14 +20,14 @@ pub(crate) struct Scrub {
 /// A damaged file.
 #[derive(Debug)]
 pub(crate) struct Damage {
-    /// The index of the base, or that after which the log cannot be read.
+    /// For a base, its index. For the log, the index of the last entry that can be read.
     pub(super) index: u64,
     pub(super) is_base: bool,
     pub(super) message: String,
 }
 
 impl Damage {
-    /// Whether the archive still has that part. It may have expired under the scrub.
+    /// Whether the archive still has the damaged part, which may have expired during the scrub.
     pub(super) fn concerns(&self, manifest: &Manifest) -> bool {
         match self.is_base {
             true => manifest.bases.iter().any(|it| it.index == self.index),
@@ -52,10 +53,12 @@ pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
     }
 }
 
+/// All damage from the index `from` on: first in each span (a part of the log without a gap), then
+/// in the bases. The files are read only as the iterator advances.
 fn find_damage(source: &Source, from: u64) -> impl Iterator<Item = Damage> {
     let Manifest { spans, bases, .. } = &source.manifest;
     let in_log = spans.iter().flat_map(move |span| {
-        // After damage, a restore can only begin again at a base.
+        // After damage, a restore can only begin again at the next base. So does the search.
         let next_base = |it: &Damage| bases.iter().find(|base| base.index > it.index);
         let first = find_log_damage(source, span, from.max(span.start.index));
         successors(first, move |it| find_log_damage(source, span, next_base(it)?.index))
@@ -67,6 +70,7 @@ fn find_damage(source: &Source, from: u64) -> impl Iterator<Item = Damage> {
     in_log.chain(in_bases)
 }
 
+/// The first damage in the span after `index`.
 fn find_log_damage(source: &Source, span: &Span, mut index: u64) -> Option<Damage> {
     for entry in source.entries(span, index) {
         match entry {

@@ -1,5 +1,13 @@
-//! Where past states come from: an archive, the directory of a stopped node, or a backup file. Each
-//! is a list of bases, and of spans of the log.
+//! Where past states come from: an archive, the directory of a stopped node, or a backup file.
+//!
+//! A *manifest* describes each of them alike, as bases and spans. A *base* is a full state at one
+//! index, and a *span* is a part of the log without a gap. A state can be restored if a base at or
+//! before it lies in the same span. An archive stores its manifest, and keeps its log in files
+//! called *segments*. For a node or a backup file, the manifest is made up when the source is
+//! opened.
+//!
+//! The writer of an archive may be running meanwhile. It deletes the oldest bases and their log
+//! when they *expire*.
 
 use std::fmt::{Display, Write as _};
 use std::fs::File;
@@ -22,6 +30,7 @@ use super::point::{Point, format_gap, format_moment, looks_like_time};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::progress;
 
+/// Entries of the log with their commands. Raft's own entries have empty commands.
 pub(crate) type Entries<'a> = Box<dyn Iterator<Item = Result<(EntryId, Bytes), Failure>> + 'a>;
 
 pub(crate) struct Source {
@@ -31,6 +40,7 @@ pub(crate) struct Source {
     shows_progress: bool,
 }
 
+/// Where the data is. A segment is identified by the entry before its first one.
 enum Store {
     Archive { files: Files, segments: Vec<EntryId> },
     Node(Box<Recovered>),
@@ -60,8 +70,8 @@ impl Source {
         open().map(|it| Self { shows_progress: true, ..it }).map_err(|why| failure(path, why))
     }
 
-    /// The archive as it is now, if its oldest part has expired since it was opened. That explains a
-    /// missing file.
+    /// Opens the archive again, if its oldest part has expired since `self` was opened. A caller
+    /// that has missed a file can then retry, instead of reporting damage.
     pub(crate) fn reopen_after_expiry(&self) -> Option<Self> {
         let start = |it: &Self| it.manifest.bases.first().map(|it| it.index);
         if !self.is_archive() {
@@ -76,18 +86,24 @@ impl Source {
         Self { path: path.to_owned(), manifest, store, shows_progress: false }
     }
 
-    /// The segments are listed after the manifest was read, so the list has all that it needs.
+    /// The caller has read `manifest` before the segments are listed here. A manifest names only
+    /// what is already on the disk, so the list lacks no segment that was added meanwhile.
     pub(super) fn of_archive(path: &Path, files: Files, manifest: Manifest) -> io::Result<Self> {
         let segments = files.segments()?;
         Ok(Self::new(path, manifest, Store::Archive { files, segments }))
     }
 
-    /// On a full disk the manifest may still list the oldest bases and their log, which the writer
-    /// has deleted to make room. Any other loss counts as damage: a base without its log, or files that were not due.
+    /// Drops from the manifest what the writer has deleted as expired. `names` are the files in the
+    /// directory.
+    ///
+    /// On a full disk, the writer deletes the oldest bases and their log before it can save the
+    /// manifest. That is assumed only if the oldest bases and the first segment are both gone, and
+    /// were due to expire. Any other loss stays in the manifest, and so shows as damage.
     pub(super) fn without_expired(mut self, names: &[String]) -> Self {
         let Store::Archive { segments, .. } = &self.store else { return self };
         let Manifest { bases, spans, .. } = &self.manifest;
         let oldest = names.iter().filter_map(|it| parse_base_name(it)).min();
+        // The number of listed bases before the oldest base that is still on the disk.
         let expired = bases.iter().position(|it| Some(it.index) == oldest).unwrap_or(0);
         let lacks_log = spans.first().is_some_and(|it| !segments.contains(&it.start));
         if expired > 0 && lacks_log && self.manifest.may_have_expired_before(&bases[expired]) {
@@ -120,6 +136,7 @@ impl Source {
         let log = &node.restored;
         let start = EntryId::new(log.base.position, log.base.timestamp);
         let end = log.entries.last().map_or(start, |it| id_and_command(it).0);
+        // A log that was never compacted can be replayed from the empty state.
         let initial_state = match log.entries.first() {
             Some(first) if start.index == 0 => {
                 Some(Base { index: 0, taken_ms: first.timestamp.0, ..Base::default() })
@@ -162,8 +179,9 @@ impl Source {
         self.manifest.last_index().ok_or_else(|| self.failure("it has no base backup yet"))
     }
 
-    /// A line for each time that can be restored, and for each gap between.
+    /// A line for each period that can be restored, and for each gap between two periods.
     pub(crate) fn describe(&self) -> String {
+        // `covered` is the end of the period that was described last.
         let (mut text, mut covered) = (String::new(), None::<EntryId>);
         for base in &self.manifest.bases {
             let first = EntryId { index: base.index, term: 0, time_ms: base.taken_ms };
@@ -214,7 +232,8 @@ impl Source {
         self.failure(format!("the base backup of entry {}{file}: {why}{later}", base.index))
     }
 
-    /// The line that says where damage at this entry ends, if it does.
+    /// A line for an error about damage at this index: from the next base on, the damage does not
+    /// matter. Empty if there is no later base.
     fn describe_next_base(&self, index: u64) -> String {
         let next = self.manifest.bases.iter().find(|it| it.index > index);
         next.map_or_default(|it| {
@@ -222,13 +241,15 @@ impl Source {
         })
     }
 
-    /// Refuses a number that looks like a time, and is far from the indexes of this source.
+    /// Refuses an index that was probably meant as a time: it looks like a time, and is far from
+    /// the indexes of this source.
     pub(crate) fn check_point(&self, point: Point) -> Result<(), Failure> {
         const FAR: u64 = 1_000_000;
         let (Point::Index(number), Some(last)) = (point, self.manifest.last_index()) else {
             return Ok(());
         };
         let is_far_above = number.saturating_sub(last) > FAR;
+        // The indexes of a restored cluster begin at `RESTORED_INDEX_MIN`.
         let is_far_below = last >= RESTORED_INDEX_MIN && number < RESTORED_INDEX_MIN - FAR;
         let is_far = is_far_above || is_far_below;
         if !(is_far && looks_like_time(number)) {
@@ -242,13 +263,17 @@ impl Source {
         Err(Failure { exit_code: BAD_USAGE, ..self.failure(why) })
     }
 
-    /// The index of the last entry at this point, or at all.
+    /// The index of the last entry that the state at `point` has. Without a point, it is the last
+    /// index that can be restored.
     pub(crate) fn resolve(&self, point: Option<Point>) -> Result<u64, Failure> {
         let (point, time) = match point {
             None => return self.last_index(),
             Some(point @ Point::Index(index)) => return self.check_point(point).map(|()| index),
             Some(point @ Point::Time(time)) => (point, time),
         };
+
+        // A span covers a time only if no entry beyond its end can belong to that time: either the
+        // span has a later entry, or it is known to have been complete then.
         let covers_time = |span: &&Span| {
             point.includes(span.start) && (time < span.end.time_ms || time <= span.complete_at_ms)
         };
@@ -262,6 +287,8 @@ impl Source {
                 None => self.lacks(point),
             });
         };
+
+        // Read from the last segment that begins by that time, up to the first later entry.
         let mut index = span.start.index;
         if let Store::Archive { segments, .. } = &self.store
             && let Some(segment) =
@@ -272,6 +299,7 @@ impl Source {
         for entry in self.entries(span, index) {
             match entry?.0 {
                 id if point.includes(id) => index = id.index,
+                // The next entry seems later, but it was stamped by a clock that was ahead.
                 next if self.manifest.stamped_ahead.iter().any(|it| it.contains(&next.time_ms)) => {
                     return Err(self.failure(format!("a clock was ahead, so the times after entry {index} are wrong: give an index from `backup history`")));
                 }
@@ -281,7 +309,7 @@ impl Source {
         Ok(index)
     }
 
-    /// The entries of a span after this index. Stop at the first error.
+    /// The entries of a span after the index `after`. The caller must stop at the first error.
     pub(crate) fn entries(&self, span: &Span, after: u64) -> Entries<'_> {
         let all: Entries<'_> = match &self.store {
             Store::File => Box::new(std::iter::empty()),
@@ -308,6 +336,7 @@ impl Source {
 
 const OTHER_BASE: &str = "another backup has taken its place";
 
+/// Fails if the manifest has recorded another digest for this base.
 pub(super) fn check_digest(base: &Base, digest: u128) -> io::Result<()> {
     if base.digest.is_none_or(|it| it == digest) {
         Ok(())
@@ -316,7 +345,8 @@ pub(super) fn check_digest(base: &Base, digest: u128) -> io::Result<()> {
     }
 }
 
-/// A second pass over a pipe would find nothing, and call a good backup damaged.
+/// Refuses a pipe as a source. The commands read a backup twice, and the second pass over a pipe
+/// would find nothing, and call a good backup damaged.
 pub(crate) fn refuse_pipe(path: &Path) -> Result<(), Failure> {
     if path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
         let why = "this command reads the backup twice, so it must be a file. Write the output of \
@@ -335,7 +365,7 @@ fn id_and_command(entry: &Entry) -> (EntryId, Bytes) {
     (EntryId::new(entry.position(), entry.timestamp), command)
 }
 
-/// The base at index 0 is the initial state.
+/// Opens the node's snapshot for this base. The base at index 0 has none: it is the empty state.
 fn open_snapshot(node: &Recovered, base: &Base) -> io::Result<(BackupHead, Box<dyn Read>)> {
     let head = |position| BackupHead {
         cluster: node.identity.cluster.clone(),
@@ -357,13 +387,17 @@ struct SegmentReader<'a> {
     segments: &'a [EntryId],
     /// The open segment, and its name.
     file: Option<(String, Box<dyn Read>)>,
+    /// The entry that was returned last. At first, the entry before the first segment.
     last: EntryId,
     end: EntryId,
+    /// The rest of the current batch.
     batch: std::vec::IntoIter<(EntryId, Bytes)>,
 }
 
 impl SegmentReader<'_> {
     fn read_batch(&mut self) -> Result<(), String> {
+        // If a segment begins after `last`, the log continues there, whatever else the open segment
+        // has: its tail may be a torn write.
         let begins_segment =
             self.segments.binary_search_by_key(&self.last.index, |it| it.index).is_ok();
         let (name, file) = match &mut self.file {

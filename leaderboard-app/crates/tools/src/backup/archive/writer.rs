@@ -1,4 +1,14 @@
-//! Adds to an archive. All of this blocks. After an error, any call can be repeated.
+//! Adds to an archive. Every call may block on the disk. After an error, any call can be repeated.
+//!
+//! An archive has *bases*, which are full backups, and the log, in files called *segments*. A
+//! *span* is a part of that log without a gap. The *manifest* lists the bases and the spans. A file
+//! is made durable first, and listed in the manifest afterwards.
+//!
+//! Two jobs take long, and run outside the writer between two calls: the download of a base
+//! (`begin_base`, `add_base`), and a *scrub*, which reads the files to find damage (`begin_scrub`,
+//! `end_scrub`). The module `expiry` deletes what is older than the *retention*.
+//!
+//! The calls of `directory.check()` fail if the directory was unmounted or replaced meanwhile.
 
 mod expiry;
 
@@ -25,15 +35,17 @@ use super::source::Source;
 
 const SEGMENT_BYTES: usize = 64 << 20;
 
-/// So much log, and more than a base, makes the next base due: that limits the time of a replay.
+/// A new base is due when the log since the last base is larger than this, and also larger than
+/// that base. This limits the time of a replay.
 const LOG_BYTES_PER_BASE: u64 = 1 << 30;
 
-/// How often the manifest records that nothing has happened.
+/// How often the manifest is saved while no entries arrive, to record that the log is complete.
 const IDLE_INTERVAL_MS: u64 = 2000;
 
-/// A base that is due is overdue after this time. If the archive has a base, it gets the time between
-/// two bases on top, but no more than [`BASE_DELAY_MAX`].
+/// A base that has been due for this long is reported as overdue.
 const BASE_DELAY_MIN: Duration = Duration::from_secs(20);
+/// If the archive has a usable base, the report waits one more base interval, but at most this
+/// long.
 const BASE_DELAY_MAX: Duration = Duration::from_hours(1);
 
 const INCOMPLETE_BASE: &str = "base.incomplete";
@@ -58,7 +70,7 @@ pub(crate) struct MachineClocks {
 /// How far an archive has got.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ArchiveProgress {
-    /// Its cluster, and its last entry.
+    /// The id of its cluster, and its last entry. `None` until the first batch is stored.
     pub(crate) end: Option<(u128, EntryId)>,
     /// Whether the state at its end can be restored.
     pub(crate) has_base: bool,
@@ -69,32 +81,40 @@ pub(crate) struct ArchiveProgress {
 pub(crate) struct Writer {
     directory: Directory,
     options: Options,
-    /// All that it lists is durable. Its copy on the disk may not list all of that yet.
+    /// Everything that this lists is durable. The manifest on the disk may list less.
     manifest: Manifest,
-    /// When its file was written; `None` if that lacks entries or a base.
+    /// The `now_ms` at which the manifest was saved. `None` if it has a change that must be saved.
     saved_ms: Option<u64>,
-    /// The last base that its file lists. Only that one, or an older one, outlasts a crash.
+    /// The index of the last base in the saved manifest. A crash would forget any later base.
     saved_base: Option<u64>,
+    /// The segment that is being appended to, and its name. With `None`, the next batch begins one.
     segment: Option<(String, Sequential)>,
-    /// The last base, or the log after it, is damaged.
+    /// Whether the last base, or the log after it, is damaged. A new base is then due.
     is_damaged: bool,
     /// What the last scrub has found.
     damage: Vec<Damage>,
-    /// The last base that an earlier process has written, until a scrub has read them all.
+    /// The index of the last base that an earlier process has written. The bases up to this one may
+    /// be damaged, so expiry does not rely on them. The first full scrub clears this.
     unverified_base: Option<u64>,
-    /// The leftovers of which the log has said that they cannot be deleted.
+    /// The expired files that could not be deleted, so that each is logged only once.
     stuck: BTreeSet<String>,
+    /// The machine's `uptime` at the last batch.
     uptime: Duration,
     /// The uptime since which a base is due.
     base_due: Option<Duration>,
-    /// The later one of this machine's time and the cluster's, and the earlier one.
+    /// The current time: the later of this machine's wall clock and the cluster's time. It is 0
+    /// until the first batch arrives.
     now_ms: u64,
+    /// The earlier of those two times. It judges whether files are old enough to go, so that one
+    /// clock that is ahead does not age them.
     earlier_now_ms: u64,
 }
 
 impl Writer {
+    /// Opens or begins an archive, and cleans up what a crash may have left.
     pub(crate) fn open(path: &Path, disk: Arc<dyn Disk>, options: Options) -> io::Result<Self> {
         let (directory, manifest) = Directory::open(path, disk)?;
+        // On a full disk, the last process may have deleted expired files that are still listed.
         let source = Source::of_archive(path, directory.files(), manifest)?;
         let mut manifest = source.without_expired(&directory.disk.list()?).manifest;
         manifest.set_keep(options.keep);
@@ -104,6 +124,7 @@ impl Writer {
         {
             tracing::warn!("{warning}");
         }
+
         let mut writer = Self {
             directory,
             options,
@@ -120,6 +141,8 @@ impl Writer {
             now_ms: 0,
             earlier_now_ms: 0,
         };
+
+        // Check only what a restore of the latest state needs: the last base, and the log after it.
         if let Some(last) = writer.saved_base {
             let scrub = writer.begin_scrub()?;
             writer.end_scrub(&scrub, scrub.find_damage(last)?);
@@ -135,6 +158,7 @@ impl Writer {
         &*self.directory.disk
     }
 
+    /// The ids of the cluster's data directories, which tell two restores of one backup apart.
     pub(crate) const fn directories(&self) -> &Directories {
         &self.manifest.directories
     }
@@ -142,6 +166,7 @@ impl Writer {
     pub(crate) fn progress(&self) -> ArchiveProgress {
         let Manifest { cluster, spans, bases, log_bytes_since_base, .. } = &self.manifest;
         let Some(span) = spans.last() else { return ArchiveProgress::default() };
+        // A base from before a gap, or before damage, cannot restore the end of the log.
         let base = bases.last().filter(|it| it.index >= span.start.index && !self.is_damaged);
         let is_old = |it: &Base| {
             self.now_ms.abs_diff(it.taken_ms) >= millis(self.options.base_interval)
@@ -168,7 +193,9 @@ impl Writer {
         }
     }
 
-    /// Makes a batch of the archive's own log durable. One that begins after its end leaves a gap.
+    /// Makes a batch durable. The caller has checked that it comes from the archive's cluster,
+    /// whose data directories have the ids `directories`. If the batch does not follow the
+    /// archive's last entry, it begins a new span after a gap.
     pub(crate) fn store(
         &mut self,
         batch: &LogBatch,
@@ -178,6 +205,7 @@ impl Writer {
         self.read_clocks(batch, clocks);
         self.directory.check()?;
         self.expire()?; // First, because it may make room.
+
         let before = self.manifest.spans.last().copied();
         let continued = before.filter(|it| it.end == batch.previous);
         if continued.is_none() {
@@ -187,6 +215,8 @@ impl Writer {
         if !batch.entries.is_empty() {
             self.append(batch)?;
         }
+
+        // A continued span is replaced by a longer one with the same start.
         if continued.is_some() {
             self.manifest.spans.pop();
         } else if let Some(before) = before {
@@ -195,6 +225,7 @@ impl Writer {
             tracing::error!("the backup fell too far behind: {gap}. A new base backup follows");
         }
         let start = continued.map_or(batch.previous, |it| it.start);
+        // The time up to which the span is known to be complete. It is 0 while more entries wait.
         let complete_at_ms = batch.complete_at_ms.map_or(0, |it| it.min(clocks.wall_ms));
         self.manifest.spans.push(Span { start, end: batch.last(), complete_at_ms });
         self.manifest.cluster = Some(batch.cluster);
@@ -202,10 +233,12 @@ impl Writer {
         self.save()
     }
 
+    /// Makes the next `save` write the manifest, however recently it was written.
     const fn mark_unsaved(&mut self) {
         self.saved_ms = None;
     }
 
+    /// Updates all that depends on the time: the clocks, `--expire-now`, and whether a base is due.
     fn read_clocks(&mut self, batch: &LogBatch, MachineClocks { wall_ms, uptime }: MachineClocks) {
         let cluster_ms = batch.complete_at_ms.unwrap_or(batch.last().time_ms);
         self.now_ms = wall_ms.max(cluster_ms);
@@ -213,6 +246,7 @@ impl Writer {
         self.manifest.advance_clock(uptime.saturating_sub(self.uptime));
         self.uptime = uptime;
         self.allow_for_wrong_clocks(batch);
+        // Only a batch that reaches the end of the log has the cluster's current time.
         if self.options.expires_now && batch.complete_at_ms.is_some() {
             self.manifest.expire_now(self.earlier_now_ms);
             self.options.expires_now = false;
@@ -225,9 +259,10 @@ impl Writer {
         }
     }
 
-    /// Notes the times at which a clock was ahead, so that a restore refuses them.
+    /// Notes the timestamps that entries got from a clock that was ahead, so that a restore refuses
+    /// those times.
     ///
-    /// That can also happen with correct clocks: a node that resumes after a pause of over ten
+    /// Correct clocks can cause such a note too. A node that resumes after a pause of over ten
     /// seconds briefly takes the others' clocks for slow. If the backup asks that node then, the
     /// archive distrusts the times of the pause, and of the seconds after it.
     fn allow_for_wrong_clocks(&mut self, batch: &LogBatch) {
@@ -237,6 +272,7 @@ impl Writer {
         for base in bases {
             base.taken_ms = base.taken_ms.min(self.now_ms.max(batch.last().time_ms));
         }
+
         let stamped = batch.last().time_ms;
         if Duration::from_millis(stamped.saturating_sub(now)) > AHEAD_MAX {
             let overlapping = stamped_ahead.pop_if(|it| now <= *it.end());
@@ -246,6 +282,7 @@ impl Writer {
             };
             stamped_ahead.push(start..=stamped);
         }
+        // Forget the ranges that end before the oldest entry of the archive.
         if let Some(oldest) = spans.first() {
             stamped_ahead.retain(|range| oldest.start.time_ms <= *range.end());
         }
@@ -253,6 +290,8 @@ impl Writer {
 
     fn append(&mut self, batch: &LogBatch) -> io::Result<()> {
         let bytes_max = sim::knob("bytes in a segment of an archive", SEGMENT_BYTES, 500) as u64;
+        // The segment is put back only after a successful write. After an error, its tail may be
+        // torn, and the next attempt begins a new segment.
         let with_room = self.segment.take().filter(|(_, file)| file.offset < bytes_max);
         let (name, mut file) = match with_room {
             Some(open) => open,
@@ -263,9 +302,11 @@ impl Writer {
                 (name, file)
             }
         };
+
         let bytes = batch.encode();
         file.write_all(&bytes)?;
         file.flush()?;
+        // A deleted file takes writes and syncs without an error.
         if !self.disk().is_in_place(&name) {
             self.note_lost_file(&name)?;
             return Err(io::Error::other(format!("{name} was deleted or replaced")));
@@ -276,7 +317,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes a new base due, unless the whole directory is away.
+    /// Notes a lost file as damage, which makes a new base due. If the whole directory is away, the
+    /// file may not be lost, and this fails instead.
     fn note_lost_file(&mut self, name: &str) -> io::Result<()> {
         self.directory.check()?;
         if !self.is_damaged {
@@ -288,6 +330,8 @@ impl Writer {
         Ok(())
     }
 
+    /// Writes the manifest if it is marked as unsaved, or `IDLE_INTERVAL_MS` has passed. It first
+    /// checks that the last base is still there.
     fn save(&mut self) -> io::Result<()> {
         if self.saved_ms.is_none_or(|it| it.abs_diff(self.now_ms) >= IDLE_INTERVAL_MS) {
             let base = self.manifest.bases.last().map(|it| it.index);
@@ -295,7 +339,8 @@ impl Writer {
                 && !self.disk().is_in_place(&name)
             {
                 self.directory.check()?;
-                // Some shares give a closed file a new inode number, so only its absence counts.
+                // `is_in_place` compares inode numbers, and some network shares give a closed file
+                // a new one. So the base counts as lost only if its name is gone.
                 if self.disk().open(&name).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
                     self.note_lost_file(&name)?;
                 }
@@ -307,7 +352,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The file for a base that is requested next.
+    /// Creates the temporary file into which the caller downloads the next base.
     pub(crate) fn begin_base(&mut self) -> io::Result<NewBase> {
         self.directory.check()?;
         self.segment = None; // The log before the base can then be deleted on its own.
@@ -315,12 +360,14 @@ impl Writer {
         Ok(NewBase { file, files: self.directory.files() })
     }
 
+    /// Gives the finished download its name, and lists it. `base` comes from `NewBase::finish`.
     pub(crate) fn add_base(&mut self, base: Base) -> io::Result<()> {
         if self.manifest.bases.last().is_some_and(|it| it.index > base.index) {
             return Err(io::Error::other("it is older than the one before"));
         }
         self.directory.check()?;
         durable::rename_on(self.disk(), INCOMPLETE_BASE, &base_name(base.index))?;
+        // The new base records until when the archive has promised to keep all states before it.
         let Retention { clock_ms, until_ms, .. } = self.manifest.retention;
         self.manifest.bases.push(Base {
             taken_ms: self.now_ms,
@@ -346,9 +393,11 @@ impl Writer {
         Ok(Scrub { path, files, manifest: self.manifest.clone() })
     }
 
+    /// Takes the result of a scrub, and logs the damage that was not known before.
     pub(crate) fn end_scrub(&mut self, scrub: &Scrub, mut damage: Vec<Damage>) {
         damage.retain(|it| it.concerns(&self.manifest));
-        // A base that has come meanwhile may have replaced the damaged one.
+        // Damage in or after the last base makes a new base due. That does not hold if a base was
+        // added during the scrub: it may have replaced the damaged one, even at the same index.
         if let Some(last) = self.manifest.bases.last()
             && let Some(scrubbed) = scrub.manifest.bases.last()
             && (last.index, last.added_ms) == (scrubbed.index, scrubbed.added_ms)
@@ -356,6 +405,7 @@ impl Writer {
         {
             self.is_damaged = true;
         }
+
         let known = BTreeSet::from_iter(self.damage.iter().map(|it| (it.index, it.is_base)));
         for new in damage.iter().filter(|it| !known.contains(&(it.index, it.is_base))) {
             let then = if self.is_damaged { " A new base backup follows." } else { "" };

@@ -27,6 +27,8 @@ impl Printer {
         Self { output, has_begun: false }
     }
 
+    /// Prints the next block. The first block opens the table or the array, and the last block
+    /// closes the array.
     pub(super) fn print(&mut self, lines: &[Line], is_last: bool) {
         if lines.is_empty() && !is_last {
             return;
@@ -37,6 +39,7 @@ impl Printer {
             Output::Json => {
                 let array = serde_json::to_string(&Vec::from_iter(lines.iter().map(Line::to_json)));
                 let array = array.expect("all keys are text");
+                // All blocks form one array, so each block's own brackets are cut off.
                 let start = if is_first {
                     "["
                 } else if lines.is_empty() {
@@ -62,13 +65,15 @@ impl Printer {
 
 pub(super) struct Line {
     pub(super) entry: EntryId,
+    /// The name of the API key that has sent the command.
     pub(super) key: Option<String>,
     pub(super) board: Option<String>,
     pub(super) change: String,
     pub(super) details: Details,
 }
 
-/// More of a line, for programs.
+/// What a line has besides its text, mostly for the JSON output. `Undo` has the indexes of the
+/// entries that the operator has asked this command to undo.
 pub(super) enum Details {
     None,
     Score { player: String, score: i64, metadata: Option<String>, has_counted: bool },

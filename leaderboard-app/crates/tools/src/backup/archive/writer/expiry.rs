@@ -1,8 +1,13 @@
-//! The one place where an archive loses a file: its name becomes a *leftover* with a time, and is
-//! deleted and logged when that has come.
+//! The one place where an archive deletes its *bases* (full backups) and *segments* (files of log).
 //!
-//! A base or a segment that the manifest does not list stays for one retention. Files with other
-//! names are never touched.
+//! A deletion has two steps. First the manifest records the file as a *leftover*, with the time at
+//! which it is due. When the archive's own clock reaches that time, the file is deleted.
+//!
+//! | file | due |
+//! |---|---|
+//! | needed only for states that the archive has not *promised* to keep any longer | at once |
+//! | a base or a segment that the manifest does not list | after one retention (`--keep`) |
+//! | a file with any other name | never |
 
 use std::io::{self, ErrorKind};
 
@@ -15,8 +20,9 @@ use crate::backup::archive::files::{
 };
 
 impl Writer {
-    /// A crash leaves a segment beyond the end of the manifest, and an outdated manifest leaves many.
-    /// New segments need their place.
+    /// Renames the segments that begin at or after the end of the manifest's log, because new
+    /// segments need their place. A crash can leave one such segment, and an outdated manifest
+    /// many.
     pub(super) fn set_aside_later_segments(&self) -> io::Result<()> {
         let names = self.disk().list()?;
         let end = self.manifest.spans.last().map(|it| it.end.index);
@@ -30,8 +36,9 @@ impl Writer {
         self.disk().sync_directory()
     }
 
-    /// A base or a segment that the manifest lacks may be the only copy of some moments. But it has
-    /// names that may be erased, so it stays only as long as the present.
+    /// Makes leftovers of the bases and segments that the manifest does not list. Such a file may
+    /// be the only copy of some states, so it is not deleted at once. But it may name players who
+    /// are erased later, so it stays only as long as the archive keeps its latest state.
     pub(super) fn adopt_unlisted_files(&mut self) -> io::Result<()> {
         let names = self.disk().list()?;
         let (manifest, keep) = (&self.manifest, self.manifest.describe_keep());
@@ -50,6 +57,8 @@ impl Writer {
         Ok(())
     }
 
+    /// Drops the expired bases and their log from the manifest, and deletes the leftovers that are
+    /// due.
     pub(super) fn expire(&mut self) -> io::Result<()> {
         self.expire_bases()?;
         let (leftovers, clock_ms) = (&self.manifest.leftovers, self.manifest.retention.clock_ms);
@@ -58,7 +67,9 @@ impl Writer {
         if due.is_empty() {
             return Ok(());
         }
-        // On a full disk, the files must go before the manifest can say so.
+
+        // Save first, so that the manifest on the disk lists no deleted file. On a full disk that
+        // may be impossible until files have gone, so they are deleted all the same.
         if let Err(error) = self.save()
             && !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
         {
@@ -73,26 +84,34 @@ impl Writer {
         }
         if !gone.is_empty() {
             self.disk().sync_directory()?;
+            // `gone` is sorted, because its names came from a `BTreeMap` in order.
             self.manifest.leftovers.retain(|name, _| gone.binary_search(name).is_err());
         }
         Ok(())
     }
 
-    /// Keeps the newest whole base before which nothing is promised, and all after it.
+    /// Chooses a new oldest base, and makes leftovers of the bases and the log before it. The
+    /// choice is the newest usable base before which all promises have run out.
     fn expire_bases(&mut self) -> io::Result<()> {
+        // Restores will depend on this base, so it must outlast a crash and be known to be whole.
         let is_usable = |index: u64| {
             let is_saved = self.saved_base.is_some_and(|saved| index <= saved);
             let is_verified = self.unverified_base.is_none_or(|unverified| index > unverified);
             let is_damaged = self.damage.iter().any(|it| it.is_base && it.index == index);
             is_saved && is_verified && !is_damaged
         };
+        // The candidates begin at the second base, so each number counts the bases before its own.
         let candidates = (1..).zip(self.manifest.bases_past_promise());
         let newest = candidates.filter(|(_, base)| is_usable(base.index)).last();
         let Some((expired, &oldest)) = newest else { return Ok(()) };
+        // While the last base or the log after it is damaged, nothing expires.
         if self.is_damaged {
             return Ok(());
         }
+
         sim::probe("an archive deletes an old base");
+        // Unlisted files get their whole retention first. Only the files that the manifest lists
+        // before `expire`, and lacks after it, are due at once.
         self.adopt_unlisted_files()?;
         let (names, segments) = (self.disk().list()?, self.directory.files().segments()?);
         let listed = Vec::from_iter(names.into_iter().filter(|it| !self.manifest.lacks_file(it)));
@@ -113,15 +132,17 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns whether it is a leftover no more. A file that stays must not stop the log.
+    /// Deletes a leftover, and returns whether the manifest can forget it. A failure is only
+    /// logged, because a file that stays must not stop the copying of the log.
     fn delete_leftover(&mut self, name: &str) -> bool {
-        // A new base or segment may have its name.
+        // A new base or segment may have taken the leftover's name, and must stay.
         if !self.manifest.lacks_file(name) && !is_set_aside(name) {
             return true;
         }
         match self.disk().remove(name) {
             Ok(()) => tracing::info!("deleted {name}, which has expired"),
             Err(error) if error.kind() == ErrorKind::NotFound => {
+                // The file is really gone only if the directory itself is still in place.
                 return self.directory.check().is_ok();
             }
             Err(error) => {
