@@ -6,10 +6,10 @@
 //! their links with *padding*, which is filler bytes:
 //!
 //! 1. The follower sends the leader a small *report*: the groups whose proposals were lost, and the
-//! length of the lost request.
+//!    length of the lost request.
 //! 2. The leader sends each voter a *request* for padding of that length.
 //! 3. A node that gets a request sends the padding on its connection for entries. It also sends a
-//! request back, so that both directions are tested.
+//!    request back, so that both directions are tested.
 //! 4. If the padding is lost, the sender's link stalls, and the sender tells its peer so.
 //!
 //! All four are a `Probe` in a frame. All but the padding use the connection for urgent messages.
