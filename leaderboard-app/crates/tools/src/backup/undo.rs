@@ -118,8 +118,9 @@ fn parse_board(text: &str) -> Result<BoardId, String> {
 impl RestoreBoardArgs {
     fn request(&self) -> Result<RestoreRequest, Failure> {
         let mut selection = Selection::from_iter(self.undo.iter().cloned());
-        selection
-            .add_file(self.undo_file.as_deref().map(read_items).transpose()?.unwrap_or_default());
+        if let Some(file) = &self.undo_file {
+            selection.add_file(read_items(file)?);
+        }
         let goal = match self.point.get() {
             Some(point) => Goal::At { point, mistake: self.point.entry_after() },
             None if selection.first().is_none() => Goal::Last,
@@ -156,7 +157,8 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let review = |plan: &RestorePlan<'_>| {
-        if !(plan.replaces() && !args.yes && is_interactive()) {
+        let asks_operator = plan.replaces() && !args.yes && is_interactive();
+        if !asks_operator {
             tell(&plan.notes.join("\n"));
             return Ok(false);
         }
@@ -164,18 +166,15 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         for line in plan.conflicts.lines() {
             tell(&format!("conflict: {line}"));
         }
-        confirm(
-            name.as_str(),
-            match plan.merges {
-                true => "This replaces the board, and keeps its other scores.",
-                false => "This overwrites the board, with all scores that it has now.",
-            },
-        )
-        .map(|()| true)
+        let warning = match plan.merges {
+            true => "This replaces the board, and keeps its other scores.",
+            false => "This overwrites the board, with all scores that it has now.",
+        };
+        confirm(name.as_str(), warning)?;
+        Ok(true)
     };
-    match upload::restore(&mut runs, &mut cluster, Consent { replaces, forces: args.force }, review)
-        .await?
-    {
+    let consent = Consent { replaces, forces: args.force };
+    match upload::restore(&mut runs, &mut cluster, consent, review).await? {
         Ending::Restored(restored) => report(name, &restored, cluster.is_own(), args.force),
         Ending::Needless => print_line(&sanitize(&needless(name))),
         Ending::Refused(conflicts) => {
@@ -232,6 +231,8 @@ fn check_replacement(
     is_own: bool,
 ) -> Result<(), Failure> {
     let RestoreRequest { board, name, goal, .. } = request;
+    let reads_standard_input = args.undo_file.as_deref() == Some(Path::new("-"));
+    let would_ask = !args.yes && !args.dry_run;
     let (exit_code, message) = match goal {
         Goal::Last if is_own && name == board => (
             FAILED,
@@ -245,8 +246,10 @@ fn check_replacement(
                 "the board {name} exists: add --replace to overwrite it, or choose another name with --as"
             ),
         ),
-        _ if !args.yes && !args.dry_run && args.undo_file.as_deref() == Some(Path::new("-")) && console::is_terminal(&io::stderr()) => (BAD_USAGE,
-            "standard input has the indexes, so nobody can answer the question: look with --dry-run, and then add --yes".to_owned()),
+        _ if would_ask && reads_standard_input && console::is_terminal(&io::stderr()) => (
+            BAD_USAGE,
+            "standard input has the indexes, so nobody can answer the question: look with --dry-run, and then add --yes".to_owned(),
+        ),
         Goal::Undo(_) if !is_own && name == board => (
             BAD_USAGE,
             format!(

@@ -62,7 +62,8 @@ impl<'a> Cluster<'a> {
         let own =
             source.manifest.cluster.filter(|id| view.cluster_id == Some(format!("{id:032x}")));
         // Mistaken for another cluster, it would not be asked for what the source lacks.
-        if own != source.manifest.cluster && (view.commit_index == 0 || view.is_unconfirmed) {
+        let seems_foreign = source.manifest.cluster.is_some() && own.is_none();
+        if seems_foreign && (view.commit_index == 0 || view.is_unconfirmed) {
             let message = "the first endpoint does not know its cluster yet: try again, or put another one first in --endpoints";
             return Err(failure(message.to_owned()));
         }
@@ -91,7 +92,8 @@ impl<'a> Cluster<'a> {
     pub(super) async fn has_board(&self) -> Result<bool, Failure> {
         match self.request(&Method::GET, "", None, STEP_TIMEOUT).await {
             Err(RequestError::Refused(refusal)) if refusal.code == "unknown_board" => Ok(false),
-            found => found.map(|_| true).map_err(|it| it.into_failure(self.client.guessing)),
+            Err(error) => Err(error.into_failure(self.client.guessing)),
+            Ok(_) => Ok(true),
         }
     }
 
@@ -130,7 +132,8 @@ impl<'a> Cluster<'a> {
 
     /// From the first step on, whose answer this is, the nodes apply each erasure to the restored board.
     async fn check_no_erasure_since_download(&self, id: u64, begun: &Value) -> Result<(), Failure> {
-        if self.last_erasure.is_none_or(|known| begun["last_erasure"] == known) {
+        let Some(known) = self.last_erasure else { return Ok(()) };
+        if begun["last_erasure"] == known {
             return Ok(());
         }
         if self.accepts_erased {
@@ -163,7 +166,10 @@ impl Site for Cluster<'_> {
     async fn source(&mut self, after: Duration) -> Result<Source, Failure> {
         sleep(after).await;
         self.last_erasure = None;
-        self.opened.take().map_or_else(|| Source::open(self.source), Ok)
+        match self.opened.take() {
+            Some(source) => Ok(source),
+            None => Source::open(self.source),
+        }
     }
 
     fn is_own(&self) -> bool {

@@ -28,7 +28,7 @@ pub(super) fn is_same(live: Board<'_>, restored: Board<'_>) -> bool {
     rules_of(live) == rules_of(restored)
         && live.seasons().map(head).eq(restored.seasons().map(head))
         && (live.rankings().zip(restored.rankings()))
-            .all(|(old, new)| old.1.all_rows().map(row).eq(new.1.all_rows().map(row)))
+            .all(|((_, old), (_, new))| old.all_rows().map(row).eq(new.all_rows().map(row)))
 }
 
 /// Finds the rules that differ, although the mistake has not changed them.
@@ -60,19 +60,25 @@ pub(super) fn check_losses(
     mistake: &Mistake,
     to: &mut Conflicts,
 ) {
-    // A seal answers for all its rows.
-    for (season, old) in live.rankings().filter(|it| it.0.is_none_or(|it| it.seal().is_none())) {
+    for (season, old) in live.rankings() {
+        if season.and_then(Season::seal).is_some() {
+            continue;
+        }
         let Some(new) = restored.counterpart(season) else {
             // The scores of an open one have counted in the season that is open instead.
-            if let Some(season) = season.filter(|it| !it.is_open() && !old.is_empty()) {
+            if let Some(season) = season
+                && !season.is_open()
+                && !old.is_empty()
+            {
                 to.add(Kind::SeasonLost, || quote(season.name()));
             }
             continue;
         };
         for row in old.all_rows() {
-            let is_lost = new
-                .score_of(row.player)
-                .is_none_or(|it| has_less(live.rules(), it, row.place.score));
+            let is_lost = match new.score_of(row.player) {
+                Some(new_score) => has_less(live.rules(), new_score, row.place.score),
+                None => true,
+            };
             if is_lost && !mistake.names_player(row.player) {
                 to.add(Kind::Loss, || place(Some(row.player), season.map(Season::name)));
             }
@@ -105,8 +111,11 @@ pub(super) fn check_unhidden(
     for (season, new) in restored.rankings() {
         let Some(old) = live.counterpart(season) else { continue };
         for player in players.iter().filter(|it| new.ranks(it)) {
-            let scores = new.score_of(player).zip(old.score_of(player));
-            if scores.is_none_or(|(new, old)| lead(live.rules(), new, old) > 0) {
+            let is_better_than_live = match (new.score_of(player), old.score_of(player)) {
+                (Some(new_score), Some(old_score)) => lead(live.rules(), new_score, old_score) > 0,
+                _ => true,
+            };
+            if is_better_than_live {
                 to.add(Kind::Uncorrected, || place(Some(player), season.map(Season::name)));
             }
         }
@@ -158,7 +167,7 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
 /// `None` if no row comes, goes, gets another score, or is hidden or shown.
 fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
     let mut kept = 0;
-    let mut changed = 0;
+    let mut changed: u64 = 0;
     let mut removed = 0;
     for row in old.into_iter().flat_map(Scores::all_rows) {
         let Some(score) = new.score_of(row.player) else {
@@ -166,12 +175,16 @@ fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
             continue;
         };
         kept += 1;
-        changed +=
-            u64::from(score != row.place.score || new.ranks(row.player) == row.hidden_by.any());
+        let was_ranked = !row.hidden_by.any();
+        if score != row.place.score || new.ranks(row.player) != was_ranked {
+            changed += 1;
+        }
     }
     let added = new.len() + new.hidden_len() - kept;
-    (added + changed + removed > 0)
-        .then(|| format!("{} added, {changed} changed, {removed} removed", pluralize(added, "row")))
+    if added + changed + removed == 0 {
+        return None;
+    }
+    Some(format!("{} added, {changed} changed, {removed} removed", pluralize(added, "row")))
 }
 
 /// The ranked players whose scores of all time get worse by most. One who goes counts as if the score were 0.
@@ -180,8 +193,11 @@ fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
     for row in live.all_time().rows_at(0) {
         let old = row.place.score;
         let new = restored.all_time().score_of(row.player);
-        let loss = new.map_or(old.get().abs().max(1), |new| lead(live.rules(), old, new));
-        let rank = losers.partition_point(|it| it.0 >= loss);
+        let loss = match new {
+            Some(new) => lead(live.rules(), old, new),
+            None => old.get().abs().max(1),
+        };
+        let rank = losers.partition_point(|&(other_loss, ..)| other_loss >= loss);
         if loss > 0 && rank < SHOWN {
             losers.insert(rank, (loss, row.player, old, new));
             losers.truncate(SHOWN);
@@ -191,5 +207,5 @@ fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
         let new = new.map_or("none".to_owned(), |it| format_score(Some(restored), it));
         format!("{} from {} to {new}", quote(player), format_score(Some(live), old))
     });
-    (!losers.is_empty()).then(|| Vec::from_iter(words).join(", "))
+    if losers.is_empty() { None } else { Some(Vec::from_iter(words).join(", ")) }
 }

@@ -134,7 +134,8 @@ impl Conflicts {
 
     /// Takes out the conflicts of the kinds for which `is_taken` holds.
     pub(super) fn split_off(&mut self, is_taken: impl Fn(Kind) -> bool) -> Self {
-        let (taken, kept) = std::mem::take(&mut self.0).into_iter().partition(|it| is_taken(it.0));
+        let all = std::mem::take(&mut self.0);
+        let (taken, kept) = all.into_iter().partition(|(kind, _)| is_taken(*kind));
         self.0 = kept;
         Self(taken)
     }
@@ -168,20 +169,27 @@ impl Conflicts {
     /// A line for each kind with its first cases, without the way on.
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(kind, cases)| {
-            format!("{}: {}", kind.words().0, list_some(cases.iter().cloned(), cases.len()))
+            let (problem, _) = kind.words();
+            format!("{problem}: {}", list_some(cases.iter().cloned(), cases.len()))
         })
     }
 
     /// A line for each kind with all its cases.
     pub(super) fn full_lines(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(kind, cases)| format!("{}: {}", kind.words().0, cases.join(", ")))
+        self.0.iter().map(|(kind, cases)| {
+            let (problem, _) = kind.words();
+            format!("{problem}: {}", cases.join(", "))
+        })
     }
 }
 
 impl fmt::Display for Conflicts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut kinds = self.0.keys().zip(self.lines());
-        kinds.try_for_each(|(kind, line)| writeln!(f, "conflict: {line}\n  {}", kind.words().1))
+        for (kind, line) in self.0.keys().zip(self.lines()) {
+            let (_, advice) = kind.words();
+            writeln!(f, "conflict: {line}\n  {advice}")?;
+        }
+        Ok(())
     }
 }
 

@@ -16,14 +16,22 @@ pub(super) fn check(
     cluster: &Leaderboard,
     is_own: bool,
 ) -> Conflicts {
-    // A gap of this cluster's own source may lie after that state.
-    let after_gaps = if is_own { cluster } else { source }.erasure_mark();
-    if first_gap_after.is_some_and(|known| after_gaps.is_none_or(|it| it.index.0 > known)) {
-        return conflict(after_gaps);
+    if let Some(known_through) = first_gap_after {
+        let state_after_gaps = if is_own { cluster } else { source };
+        match state_after_gaps.erasure_mark() {
+            Some(mark) if mark.index.0 <= known_through => {}
+            later_or_unknown => return conflict(later_or_unknown),
+        }
     }
-    let last = cluster.erasure_mark();
-    let is_known = |mark| mark == ErasureMark::default() || Some(mark) == source.erasure_mark();
-    if is_own || last.is_some_and(is_known) { Conflicts::default() } else { conflict(last) }
+    if is_own {
+        return Conflicts::default();
+    }
+    match cluster.erasure_mark() {
+        Some(mark) if mark == ErasureMark::default() || Some(mark) == source.erasure_mark() => {
+            Conflicts::default()
+        }
+        other_or_unknown => conflict(other_or_unknown),
+    }
 }
 
 fn conflict(missed: Option<ErasureMark>) -> Conflicts {

@@ -81,7 +81,7 @@ impl Mistake {
                 let rows = board
                     .into_iter()
                     .flat_map(Board::rankings)
-                    .filter_map(|it| it.1.any_row_of(player));
+                    .filter_map(|(_, ranking)| ranking.any_row_of(player));
                 let latest = rows.filter_map(|it| it.hidden_by.score).map(|it| it.time).max();
                 self.pardon(player).scores.extend(latest);
             }
@@ -106,10 +106,10 @@ impl Mistake {
     /// Adds the players whose rows a restore has brought or changed.
     pub(super) fn add_restore(&mut self, without: Board<'_>, with: Board<'_>) {
         for (season, scores) in with.rankings() {
-            let other = without.counterpart(season);
+            let scores_without = without.counterpart(season);
             let rows = scores.all_rows();
             let changed = rows.filter(|row| {
-                other.and_then(|it| it.score_of(row.player)) != Some(row.place.score)
+                scores_without.and_then(|it| it.score_of(row.player)) != Some(row.place.score)
             });
             self.players.extend(changed.map(|it| xxh3_64(it.player.as_bytes())));
         }
@@ -146,10 +146,11 @@ impl Mistake {
         let Some(pardon) = self.pardons.get(row.player) else { return false };
         let sealed_at = season.and_then(Season::seal).map(|seal| seal.index);
         let by = &row.hidden_by;
-        by.any()
-            && (!by.ban || pardon.ban.covers(sealed_at))
-            && (!by.player || pardon.player.covers(sealed_at))
-            && by.score.as_ref().is_none_or(|hiding| pardon.scores.contains(&hiding.time))
+        let ban_stays = by.ban && !pardon.ban.covers(sealed_at);
+        let player_stays_hidden = by.player && !pardon.player.covers(sealed_at);
+        let score_stays_hidden =
+            by.score.as_ref().is_some_and(|hiding| !pardon.scores.contains(&hiding.time));
+        by.any() && !ban_stays && !player_stays_hidden && !score_stays_hidden
     }
 
     /// Whether it is an import that has submitted its rows. A file that has overwritten scores must not
@@ -164,15 +165,17 @@ impl Mistake {
         first: &Leaderboard,
         second: &Leaderboard,
     ) -> Option<(&str, &'static str)> {
-        self.pardons.keys().find_map(|it| {
-            let keeps_scores = |state: &Leaderboard| state.ban_of(it).map(|ban| ban.keeps_scores);
-            let is_banned = first.is_banned(it) && keeps_scores(first) != keeps_scores(second);
-            let is_hidden = first.hiding_of(it).is_some() && second.hiding_of(it).is_none();
-            (is_banned || is_hidden).then_some((
-                &**it,
-                if is_banned { "leaderboard players unban" } else { "leaderboard players unhide" },
-            ))
-        })
+        for player in self.pardons.keys() {
+            let keeps_scores =
+                |state: &Leaderboard| state.ban_of(player).map(|ban| ban.keeps_scores);
+            if first.is_banned(player) && keeps_scores(first) != keeps_scores(second) {
+                return Some((player.as_str(), "leaderboard players unban"));
+            }
+            if first.hiding_of(player).is_some() && second.hiding_of(player).is_none() {
+                return Some((player.as_str(), "leaderboard players unhide"));
+            }
+        }
+        None
     }
 
     /// Whether an entry with `counted` scores is a part of an import that is undone, and if so what is
@@ -187,7 +190,8 @@ impl Mistake {
             return None;
         }
         let import = import?;
-        let undone = match self.imports.remove(&import) {
+        let undone_so_far = self.imports.remove(&import);
+        let undone = match undone_so_far {
             // At offset 0, the same file is imported anew, which need not be a mistake.
             Some(undone) if import_offset != Some(0) => undone,
             _ if is_listed => 0,

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leaderboard_app_ops::health::view::MemoryView;
+use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::conflict::Harm;
 use leaderboard_app_state::leaderboard::restore::v7::settled::{Seals, Settled};
@@ -24,7 +25,9 @@ use crate::backup::archive::source::Source;
 use crate::exit::Failure;
 
 /// A long replay leaves the command behind the log that the nodes keep, so it looks at the archive again.
-const ROUNDS: usize = 3;
+const ARCHIVE_READS_MAX: usize = 3;
+
+const END_OF_LOG: u64 = u64::MAX;
 
 /// A backup that runs has the latest changes after this time.
 pub(super) const LAG: Duration = Duration::from_secs(1);
@@ -150,14 +153,15 @@ impl<'a> Runs<'a> {
         mut source: Source,
     ) -> Result<(), Failure> {
         for _ in 0..PASSES_MAX {
-            let mut gap = None;
-            for round in 0..if source.is_archive() { ROUNDS } else { 1 } {
-                if round > 0 {
+            let mut gap_end = None;
+            let reads_max = if source.is_archive() { ARCHIVE_READS_MAX } else { 1 };
+            for read in 0..reads_max {
+                if read > 0 {
                     source = site.source(LAG).await?;
                 }
-                self.first.run_through(&source, u64::MAX, &mut self.rebuild)?;
-                gap = if self.is_own { self.read_log(site, u64::MAX).await? } else { None };
-                if gap.is_none() {
+                self.first.run_through(&source, END_OF_LOG, &mut self.rebuild)?;
+                gap_end = if self.is_own { self.read_log(site, END_OF_LOG).await? } else { None };
+                if gap_end.is_none() {
                     break;
                 }
             }
@@ -168,10 +172,12 @@ impl<'a> Runs<'a> {
                 (self.rebuild, self.first) = Rebuild::begin(&source, board, goal, undos)?;
                 continue;
             }
-            gap.map_or(Ok(()), |to| self.rebuild.gap(self.first.last, to))?;
+            if let Some(gap_end) = gap_end {
+                self.rebuild.gap(self.first.last, gap_end)?;
+            }
             self.downloaded = None;
             self.check_gaps()?;
-            if gap.is_some() || !self.is_own {
+            if gap_end.is_some() || !self.is_own {
                 self.downloaded = Some(site.download().await?);
             }
             return Ok(());
@@ -189,7 +195,8 @@ impl<'a> Runs<'a> {
         if self.downloaded.is_some() {
             return Ok(true);
         }
-        Ok(self.read_log(site, begin).await?.is_none() && !self.rebuild.is_outdated)
+        let gap_end = self.read_log(site, begin).await?;
+        Ok(gap_end.is_none() && !self.rebuild.is_outdated)
     }
 
     /// The conflicts right before the last step of a restore, if the log leads there.
@@ -199,11 +206,18 @@ impl<'a> Runs<'a> {
         finish: u64,
     ) -> Option<Conflicts> {
         self.rebuild.keeps_seals_through = self.first.last.index;
-        if self.downloaded.is_some() || !self.reach(site, finish - 1).await.ok()? {
+        if self.downloaded.is_some() {
+            return None;
+        }
+        let is_reached = self.reach(site, finish - 1).await.ok()?;
+        if !is_reached {
             return None;
         }
         // A seal may have become due since the entry before.
-        self.now_ms = site.read_log(self.first.last).await.ok()?.entries.first()?.0.time_ms;
+        let batch = site.read_log(self.first.last).await.ok()?;
+        let &(finish_entry, _) = batch.entries.first()?;
+        self.now_ms = finish_entry.time_ms;
+        drop(batch);
         Some(self.plan().ok()?.conflicts)
     }
 
@@ -223,14 +237,14 @@ impl<'a> Runs<'a> {
             if batch.previous != self.first.last {
                 return Ok(Some(batch.previous));
             }
-            for entry in batch.entries.into_iter().take_while(|it| it.0.index <= through) {
+            for entry in batch.entries.into_iter().take_while(|(id, _)| id.index <= through) {
                 self.first.apply(entry, Some(&mut self.rebuild))?;
             }
             self.now_ms = self.first.last.time_ms;
             if self.first.last.index >= through {
                 return Ok(None);
             }
-            if through == u64::MAX
+            if through == END_OF_LOG
                 && let Some(now_ms) = batch.complete_at_ms
             {
                 self.now_ms = self.now_ms.max(now_ms);
@@ -283,8 +297,10 @@ impl<'a> Runs<'a> {
         let Self { first, rebuild, .. } = self;
         let RestoreRequest { board, name, goal, .. } = self.request;
         let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
-        let (cluster, now) =
-            self.downloaded.as_ref().map_or((&first.state, at), |it| (&it.0, it.1));
+        let (cluster, now) = match &self.downloaded {
+            Some((state, last)) => (state, *last),
+            None => (&first.state, at),
+        };
         let mut restored = rebuild.settle(first, at)?;
         if self.downloaded.is_some() {
             restored.move_to(cluster, now);
@@ -317,22 +333,19 @@ impl<'a> Runs<'a> {
         conflicts.add_all(restored.take_conflicts(), None);
         // A copy takes nothing away from its original, but anybody can read it.
         let is_copy = self.is_own && name != board;
-        let shows = |kind| matches!(kind, Kind::Harm(Harm::Shown) | Kind::Uncorrected);
-        let mut notes = Vec::from_iter(conflicts.split_off(|kind| is_copy && !shows(kind)).lines());
+        let reveals = |kind| matches!(kind, Kind::Harm(Harm::Shown) | Kind::Uncorrected);
+        let is_only_note = |kind| is_copy && !reveals(kind);
+        let mut notes = Vec::from_iter(conflicts.split_off(is_only_note).lines());
 
         if let Some(live) = live_board {
             if !self.is_same_board() {
-                restored.keep_seals(live, rebuild.keeps_seals_through);
-                let mut seals = Seals::default();
-                seals.note(restored.board());
-                seals.note(live);
-                restored.check_seals(&seals, Some(live));
-                conflicts.add_all(restored.take_conflicts(), None);
+                self.check_seals_of_other_board(&mut restored, live, &mut conflicts);
             }
             if !is_live {
                 conflicts.add_all(restored.shown_rows(cluster, live), None);
             }
-            if !(is_live && matches!(goal, Goal::Undo(_))) {
+            let has_compared_rules = is_live && matches!(goal, Goal::Undo(_));
+            if !has_compared_rules {
                 check_rules(live, restored.board(), &rebuild.mistake, &mut conflicts);
             }
         }
@@ -353,5 +366,19 @@ impl<'a> Runs<'a> {
             notes,
             merges,
         })
+    }
+
+    fn check_seals_of_other_board(
+        &self,
+        restored: &mut Settled<'_>,
+        live: Board<'_>,
+        to: &mut Conflicts,
+    ) {
+        restored.keep_seals(live, self.rebuild.keeps_seals_through);
+        let mut seals = Seals::default();
+        seals.note(restored.board());
+        seals.note(live);
+        restored.check_seals(&seals, Some(live));
+        to.add_all(restored.take_conflicts(), None);
     }
 }

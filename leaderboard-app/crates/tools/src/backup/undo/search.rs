@@ -40,15 +40,15 @@ impl Observer for Deletions<'_> {
 
 /// The last state that has the board.
 pub(super) fn last_state_with(source: &Source, board: &BoardId) -> Result<Replay, Failure> {
-    let mut next_base = None;
+    let mut next_base: Option<u64> = None;
     for base in source.manifest.bases.iter().rev() {
         let span = source.manifest.span_with(base.index);
         let reach = span.map_or(base.index, |it| it.end.index);
         let end = next_base.map_or(reach, |next| reach.min(next));
         // The next base lacks the board. If the log leads there, only a deletion can be the cause.
-        if next_base.replace(base.index) == Some(end)
-            && !has_deletion(source, board, base.index, end)?
-        {
+        let leads_to_next_base = next_base == Some(end);
+        next_base = Some(base.index);
+        if leads_to_next_base && !has_deletion(source, board, base.index, end)? {
             continue;
         }
         let mut replay = Replay::at(source, base.index)?;

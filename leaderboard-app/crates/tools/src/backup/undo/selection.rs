@@ -99,12 +99,13 @@ impl Selection {
     }
 
     pub(super) fn has_in_range(&self, index: u64) -> bool {
-        self.ranges.range(..=index).next_back().is_some_and(|(_, last)| index <= *last)
+        let nearest_range = self.ranges.range(..=index).next_back();
+        nearest_range.is_some_and(|(_, last)| index <= *last)
     }
 
     /// Whether it has this entry, which may be one with scores of the board.
     pub(super) fn has(&self, index: u64, has_scores: bool) -> bool {
-        self.entries.contains(&index) || has_scores && self.has_in_range(index)
+        self.entries.contains(&index) || (has_scores && self.has_in_range(index))
     }
 
     pub(super) fn items(&self) -> impl Iterator<Item = Item> {

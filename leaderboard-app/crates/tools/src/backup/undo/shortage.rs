@@ -17,11 +17,11 @@ pub(super) fn advice(memory: &MemoryView, rows: u64, parts: &[Vec<u8>], taken: u
     let size = |parts: &[Vec<u8>]| parts.iter().map(|it| it.len() as u64).sum::<u64>();
     let bytes_left = size(&parts[taken..]);
     let rows_left = rows.saturating_mul(bytes_left) / size(parts).max(1);
-    let missing = COPIES * (bytes_left + rows_left * ROW_BYTES)
-        + memory.used_bytes.saturating_sub(memory.max_bytes);
+    let over_limit = memory.used_bytes.saturating_sub(memory.max_bytes);
+    let missing = COPIES * (bytes_left + rows_left * ROW_BYTES) + over_limit;
+    let more_for_program = PROGRAM_BYTES.saturating_sub(memory.max_bytes / 2);
     // Up to a third of a higher limit goes to the log, and to the changes during the restore.
-    let limit =
-        memory.max_bytes + (missing + PROGRAM_BYTES.saturating_sub(memory.max_bytes / 2)) * 3 / 2;
+    let limit = memory.max_bytes + (missing + more_for_program) * 3 / 2;
     format!(
         "\nUp to about {} MiB are missing. Give each node {} MiB, with --memory-max or as the limit \
          of its container, and run the command again.",

@@ -54,11 +54,13 @@ impl Consent {
                 "the board has been created meanwhile: run the command again".to_owned(),
             ));
         }
-        Ok(if !plan.conflicts.is_empty() && !self.forces {
-            Some(Ending::Refused(plan.conflicts.clone()))
-        } else {
-            plan.changes_nothing().then_some(Ending::Needless)
-        })
+        if !plan.conflicts.is_empty() && !self.forces {
+            return Ok(Some(Ending::Refused(plan.conflicts.clone())));
+        }
+        if plan.changes_nothing() {
+            return Ok(Some(Ending::Needless));
+        }
+        Ok(None)
     }
 }
 
@@ -72,14 +74,17 @@ pub(super) async fn restore(
 ) -> Result<Ending, Failure> {
     let mut review = Some(review);
     let mut attempts = 1;
-    let mut known = None;
+    let mut first_conflicts = None;
     loop {
         let plan = runs.plan()?;
         if let Some(ending) = consent.ending(&plan)? {
             return Ok(ending);
         }
-        let known = known.get_or_insert_with(|| plan.conflicts.clone());
-        let has_waited = review.take().map_or(Ok(false), |review| review(&plan))?;
+        let first_conflicts = first_conflicts.get_or_insert_with(|| plan.conflicts.clone());
+        let has_waited = match review.take() {
+            Some(review) => review(&plan)?,
+            None => false,
+        };
         let replaces = plan.replaces();
         let merges = plan.merges;
         // Forced nodes also accept what comes during the upload, so they are forced only if they would
@@ -113,7 +118,7 @@ pub(super) async fn restore(
                     None if forces || merges => print_progress(UNSEEN),
                     None => {}
                 }
-                restored.late = restored.accepted.split_off_new(known);
+                restored.late = restored.accepted.split_off_new(first_conflicts);
                 return Ok(Ending::Restored(restored));
             }
             Ok(ending) => return Ok(ending),
@@ -141,8 +146,8 @@ async fn upload(
     id: LogIndex,
 ) -> Result<Ending, StepError> {
     let (parts, record, restored) = match send_parts(runs, site, consent, id).await {
-        Ok(Ok(sent)) => sent,
-        Ok(Err(ending)) => return cancel(site, id, Ok(ending)).await,
+        Ok(Sent::All { parts, record, restored }) => (parts, record, restored),
+        Ok(Sent::Nothing(ending)) => return cancel(site, id, Ok(ending)).await,
         Err(StepError::Failed(why)) => {
             return cancel(site, id, Err(StepError::Failed(nothing_restored(why)))).await;
         }
@@ -164,31 +169,32 @@ async fn upload(
     }
 }
 
-/// Returns the number of parts, the record, and what the last step will have done; or why there is none.
+enum Sent {
+    All { parts: u64, record: Option<Vec<u8>>, restored: Restored },
+    Nothing(Ending),
+}
+
 async fn send_parts(
     runs: &mut Runs<'_>,
     site: &mut impl Site,
     consent: Consent,
     id: LogIndex,
-) -> Result<Result<(u64, Option<Vec<u8>>, Restored), Ending>, StepError> {
-    if !runs.reach(site, id.0).await? {
+) -> Result<Sent, StepError> {
+    let is_reached = runs.reach(site, id.0).await?;
+    if !is_reached {
         return Err(StepError::Ended(failure("the log has moved on too fast".to_owned())));
     }
     let (parts, rows, record, restored) = {
         let plan = runs.plan()?;
         if let Some(ending) = consent.ending(&plan)? {
-            return Ok(Err(ending));
+            return Ok(Sent::Nothing(ending));
         }
         let parts = plan.restored.parts(runs.name());
         let (rows, has_replaced) = (plan.rows(), plan.replaces());
         let RestorePlan { summary, has_import, conflicts: accepted, record, .. } = plan;
         let late = Conflicts::default();
-        (
-            parts,
-            rows,
-            record,
-            Restored { index: 0, has_replaced, summary, has_import, accepted, late },
-        )
+        let restored = Restored { index: 0, has_replaced, summary, has_import, accepted, late };
+        (parts, rows, record, restored)
     };
     let bar = progress::count_progress_bar("restoring", parts.len() as u64);
     for (number, bytes) in parts.iter().enumerate() {
@@ -201,7 +207,7 @@ async fn send_parts(
             Err(error) => return Err(error),
         }
     }
-    Ok(Ok((parts.len() as u64, record, restored)))
+    Ok(Sent::All { parts: parts.len() as u64, record, restored })
 }
 
 async fn cancel<T>(site: &mut impl Site, id: LogIndex, result: T) -> T {

@@ -93,11 +93,11 @@ impl Rebuild {
 
         // It is a conflict if more or less goes than the operator can expect.
         let surprise = match import {
-            Some(extent) => extent.err(),
+            Some(Err(surprise)) => Some(surprise),
             None if is_listed && !is_in_range => {
                 unexpected_scores(first, action, LogIndex(index), mentions, scores)
             }
-            None => None,
+            Some(Ok(())) | None => None,
         };
         if let Some(surprise) = surprise {
             self.conflicts.add(Kind::Extent, || format!("entry {index} {surprise}"));
@@ -111,7 +111,9 @@ impl Rebuild {
         // A second run would follow even a removal that was refused because the board was gone.
         let is_removal_without_board = matches!(action, Action::RemovePlayer { .. })
             && response.outcome() == Err(Refusal::UnknownBoard);
-        self.names_change |= has_counted(response) || is_removal_without_board;
+        if has_counted(response) || is_removal_without_board {
+            self.names_change = true;
+        }
         if has_counted(response) {
             self.mistake.add(action, counted_scores(action, response), live);
         }

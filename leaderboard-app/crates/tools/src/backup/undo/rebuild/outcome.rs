@@ -112,9 +112,10 @@ impl Rebuild {
         restored: Board<'_>,
         live: Option<Board<'_>>,
     ) -> impl Iterator<Item = Conflict> {
-        self.shown.conflicts().filter(move |it| {
-            let score = ranked_score(restored, it);
-            score.is_some() && score != live.and_then(|live| ranked_score(live, it))
+        self.shown.conflicts().filter(move |conflict| {
+            let Some(restored_score) = ranked_score(restored, conflict) else { return false };
+            let live_score = live.and_then(|live| ranked_score(live, conflict));
+            live_score != Some(restored_score)
         })
     }
 
@@ -172,7 +173,7 @@ impl Rebuild {
 
 fn ranked_score(board: Board<'_>, conflict: &Conflict) -> Option<Score> {
     let (_, row) = row_of(board, conflict)?;
-    (!row.hidden_by.any()).then_some(row.place.score)
+    if row.hidden_by.any() { None } else { Some(row.place.score) }
 }
 
 /// The row that a conflict is about, and its season.
