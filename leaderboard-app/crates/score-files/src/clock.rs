@@ -20,10 +20,8 @@ impl<'a> ClockTime<'a> {
         if text.bytes().filter(|byte| !byte.is_ascii_digit()).count() < 2 {
             return None;
         }
-        let runs = |of_digits: bool| {
-            text.split(move |c: char| c.is_ascii_digit() != of_digits).filter(|it| !it.is_empty())
-        };
-        let is_uniform = match *runs(false).collect::<Vec<_>>() {
+        let separators = text.split(|c: char| c.is_ascii_digit()).filter(|it| !it.is_empty());
+        let has_equal_separators = match *separators.collect::<Vec<_>>() {
             [":", ":"] | [".", "."] => true,
             [".", ","]
             | ["'" | "’" | "′", "\"" | "''" | "”" | "″" | "." | ","]
@@ -31,22 +29,20 @@ impl<'a> ClockTime<'a> {
             | [".", ".", "," | "."] => false,
             _ => return None,
         };
-        let (hours, first, second, last) = match *runs(true).collect::<Vec<_>>() {
+        let parts = text.split(|c: char| !c.is_ascii_digit()).filter(|it| !it.is_empty());
+        let (hours, first, second, last) = match *parts.collect::<Vec<_>>() {
             [first, second, last] => (None, first, second, last),
             [hours, first, second, last] if is_sexagesimal(first) => {
                 (Some(hours), first, second, last)
             }
             _ => return None,
         };
-        let (is_dotted, is_ambiguous) = (!text.contains(':'), is_uniform && last.len() == 2);
-        (is_sexagesimal(second) && last.len() <= 3 && text.ends_with(last)).then_some(Self {
-            hours,
-            first,
-            second,
-            last,
-            is_dotted,
-            is_ambiguous,
-        })
+        if !is_sexagesimal(second) || last.len() > 3 || !text.ends_with(last) {
+            return None;
+        }
+        let is_dotted = !text.contains(':');
+        let is_ambiguous = has_equal_separators && last.len() == 2;
+        Some(Self { hours, first, second, last, is_dotted, is_ambiguous })
     }
 
     /// Whether four parts can be days, hours, minutes and seconds, as in `1:00:36:02`.

@@ -79,9 +79,9 @@ impl NameColumn {
 
     /// Its position among columns with these names, of which the first `width` have numbers.
     pub(crate) fn find(&self, names: &[String], width: usize) -> Option<usize> {
-        let number =
-            self.wanted.parse::<usize>().ok().filter(|number| (1..=width).contains(number));
-        if let Some(number) = number {
+        if let Ok(number) = self.wanted.parse::<usize>()
+            && (1..=width).contains(&number)
+        {
             return Some(number - 1);
         }
         let is_alike =

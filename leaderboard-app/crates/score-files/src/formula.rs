@@ -8,15 +8,19 @@ const SEPARATORS: [char; 6] = [',', ';', '\t', '|', '\r', '\n'];
 /// Whether a formula could begin at the sign at `at`. Apostrophes before it make no difference.
 fn is_exposed(text: &str, at: usize) -> bool {
     let (before, from) = text.split_at(at);
-    let after_number =
-        from.strip_prefix('-').filter(|it| it.starts_with(|c: char| c.is_ascii_digit()));
-    let after_number =
-        after_number.map(|it| it.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.'));
-    // As in the metadata `[1,-2]`.
-    let is_number = after_number.is_some_and(|it| it.is_empty() || it.starts_with([',', ']', '}']));
-    before.trim_end_matches([' ', '\'']).is_empty()
-        || before.trim_end_matches([' ', '\'', '"']).ends_with(SEPARATORS) && !is_number
-        || from.starts_with('=') && before.trim_end_matches('\'').ends_with([' ', ':'])
+    let begins_cell = before.trim_end_matches([' ', '\'']).is_empty();
+    let follows_separator = before.trim_end_matches([' ', '\'', '"']).ends_with(SEPARATORS);
+    let follows_space_or_colon = before.trim_end_matches('\'').ends_with([' ', ':']);
+    begins_cell
+        || (follows_separator && !begins_with_negative_number(from))
+        || (follows_space_or_colon && from.starts_with('='))
+}
+
+fn begins_with_negative_number(text: &str) -> bool {
+    let Some(digits) = text.strip_prefix('-') else { return false };
+    let rest = digits.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    digits.starts_with(|c: char| c.is_ascii_digit())
+        && (rest.is_empty() || rest.starts_with([',', ']', '}']))
 }
 
 /// Calls `change` with the text so far before each sign that is exposed.
@@ -44,5 +48,9 @@ pub(crate) fn unescape(cell: &str) -> String {
     if !cell.contains('\'') {
         return cell.to_owned();
     }
-    rewrite(cell, |before| before.truncate(before.len() - usize::from(before.ends_with('\''))))
+    rewrite(cell, |before| {
+        if before.ends_with('\'') {
+            before.pop();
+        }
+    })
 }

@@ -7,7 +7,9 @@ use std::io::Read;
 use serde_json::value::RawValue;
 
 use super::census::question_without_rows;
-use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_joined};
+use super::columns::{
+    ColumnError, ColumnSelection, Columns, OF_PLAYER, OF_SCORE, list_names, split_joined,
+};
 use super::display_name::{DisplayName, NameColumn};
 use super::headings::{KEY, is_player_name};
 use super::number::{DecimalMark, is_number};
@@ -56,19 +58,19 @@ pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
     while let [b'[' | b'{', rest @ ..] = inside {
         inside = skip_comments(rest);
     }
+    if matches!(inside.first(), None | Some(b'"' | b'\'')) {
+        return true;
+    }
     let mut values = serde_json::Deserializer::from_slice(head).into_iter::<&RawValue>();
-    // Without a text at its beginning, the first value is all of the file, or has more than a tag.
-    matches!(inside.first(), None | Some(b'"' | b'\''))
-        || match values.next() {
-            Some(Ok(first)) => {
-                first.get().contains(',')
-                    || values.all(|it| it.is_ok()) && {
-                        !head.trim_ascii_end().last().is_some_and(u8::is_ascii_digit)
-                    }
-            }
-            Some(Err(error)) => error.is_eof(),
-            None => false,
+    match values.next() {
+        Some(Ok(first)) if first.get().contains(',') => true,
+        Some(Ok(_)) => {
+            let ends_with_digit = head.trim_ascii_end().last().is_some_and(u8::is_ascii_digit);
+            values.all(|it| it.is_ok()) && !ends_with_digit
         }
+        Some(Err(error)) => error.is_eof(),
+        None => false,
+    }
 }
 
 /// The names and values of what may be a row: an object, a list of plain values, or the score in
@@ -93,10 +95,14 @@ impl<'a> Fields<'a> {
         };
         let players = options.player_column.iter().flat_map(|it| split_joined(it));
         for path in players.chain(options.score_column.as_deref()) {
-            fields.splice(..0, nested_value(value, path).map(|nested| (path.to_owned(), nested)));
+            if let Some(nested) = nested_value(value, path) {
+                fields.insert(0, (path.to_owned(), nested));
+            }
         }
-        if fields.iter().all(|(name, _)| name != KEY) {
-            fields.extend(key.map(|key| (KEY.to_owned(), key)));
+        if let Some(key) = key
+            && fields.iter().all(|(name, _)| name != KEY)
+        {
+            fields.push((KEY.to_owned(), key));
         }
         let (names, values) = fields.into_iter().unzip();
         Ok(Self { names, values, is_list })
@@ -123,8 +129,11 @@ fn is_container(value: &str) -> bool {
 
 /// A text without its quotes; nothing for `null`.
 fn text_of(value: &str) -> String {
-    let other = |_| if value == "null" { String::new() } else { value.to_owned() };
-    serde_json::from_str(value).unwrap_or_else(other)
+    match serde_json::from_str(value) {
+        Ok(text) => text,
+        Err(_) if value == "null" => String::new(),
+        Err(_) => value.to_owned(),
+    }
 }
 
 /// How much a value looks like a row.
@@ -172,8 +181,11 @@ impl Json {
     }
 
     fn likeness(&self, value: &str, key: Option<&str>, options: &Options) -> Likeness {
-        let fields = Fields::parse(value, key.map(|_| "\"\""), options).ok();
-        let Some(Fields { names, values, is_list }) = fields.filter(|_| is_container(value)) else {
+        if !is_container(value) {
+            return Likeness::No;
+        }
+        let blank_key = key.map(|_| "\"\"");
+        let Ok(Fields { names, values, is_list }) = Fields::parse(value, blank_key, options) else {
             return Likeness::No;
         };
         if is_list {
@@ -192,10 +204,12 @@ impl Json {
         let has_name = names.iter().any(|name| is_player_name(name));
         match Columns::from_names(&names, &self.chosen) {
             Ok(columns) if is_container(values[columns.score]) => Likeness::No,
-            Ok(columns) if columns.is_weak[1] && has_list && has_name => Likeness::RowOrWrapper,
-            Ok(columns) if columns.is_weak[1] && has_list => Likeness::No,
+            Ok(columns) if columns.is_weak[OF_SCORE] && has_list && has_name => {
+                Likeness::RowOrWrapper
+            }
+            Ok(columns) if columns.is_weak[OF_SCORE] && has_list => Likeness::No,
             // As `"paging": {"total": 2}` is.
-            Ok(columns) if key.is_some() && columns.is_weak[0] => Likeness::Possible,
+            Ok(columns) if key.is_some() && columns.is_weak[OF_PLAYER] => Likeness::Possible,
             Ok(_) if has_list => Likeness::RowWithList,
             Ok(_) => Likeness::Sure,
             Err(ColumnError::Ambiguous(_)) if !has_list => Likeness::Sure,
@@ -223,47 +237,57 @@ impl Json {
                 }
                 Step::Value(key) => key,
             };
-            if let Some(list) = options.list.as_ref().filter(|list| *list == cursor.path()) {
+            if let Some(list) = &options.list
+                && list == cursor.path()
+            {
                 return Ok(list.clone());
             }
-            documents += u64::from(cursor.parent().is_none());
-            let (is_listed, is_in_list) =
-                cursor.parent().map_or((false, false), |it| (it.is_list, it.is_in_list));
+            let (is_list_item, is_in_list) = match cursor.parent() {
+                Some(parent) => (parent.is_list, parent.is_in_list),
+                None => {
+                    documents += 1;
+                    (false, false)
+                }
+            };
             let is_nested = matches!(text.peek()?, Some(b'[' | b'{'));
             // An object in a row of a list is a part of that row.
-            let may_be_row = options.list.is_none() && is_nested && (is_listed || !is_in_list);
-            let value =
-                if may_be_row { peek_value(text)?.map(String::from_utf8_lossy) } else { None };
-            let is_broken = |it: &str| is_listed && serde_json::from_str::<&RawValue>(it).is_err();
+            let may_be_row = options.list.is_none() && is_nested && (is_list_item || !is_in_list);
             let is_alone = !has_several && cursor.parent().is_none();
-            match value.map_or(Likeness::No, |it| {
-                match self.likeness(&it, key.as_deref(), options) {
-                    Likeness::No if is_broken(&it) => Likeness::Possible,
+            let likeness = if may_be_row && let Some(value) = peek_value(text)? {
+                let value = String::from_utf8_lossy(value);
+                let is_broken = || serde_json::from_str::<&RawValue>(&value).is_err();
+                match self.likeness(&value, key.as_deref(), options) {
+                    Likeness::No if is_list_item && is_broken() => Likeness::Possible,
                     Likeness::RowWithList if is_alone => Likeness::RowOrWrapper,
                     Likeness::RowWithList => Likeness::Sure,
                     likeness => likeness,
                 }
-            }) {
-                Likeness::Sure => note(&mut candidates.sure, cursor.path()),
-                Likeness::Possible => note(&mut candidates.possible, cursor.path()),
-                likeness => {
-                    if likeness == Likeness::RowOrWrapper {
-                        note(&mut candidates.sure, cursor.path());
-                    } else if is_listed && is_nested {
-                        note(&mut candidates.possible, cursor.path());
-                    }
-                    if let Some(parent) = cursor.parent() {
-                        parent.is_odd |= is_nested;
-                    }
-                    let plain = cursor.enter(text, key.as_deref())?.map(|it| text_of(it.trim()));
-                    if let Some((plain, parent)) = plain.zip(cursor.parent()) {
-                        parent.scores += u64::from(plain.is_empty() || is_number(&plain));
-                        parent.is_odd |= !is_number(&plain);
-                    }
-                    continue;
+            } else {
+                Likeness::No
+            };
+            match likeness {
+                Likeness::Sure | Likeness::RowOrWrapper => {
+                    note(&mut candidates.sure, cursor.path());
                 }
+                Likeness::Possible => note(&mut candidates.possible, cursor.path()),
+                _ if is_list_item && is_nested => note(&mut candidates.possible, cursor.path()),
+                _ => {}
             }
-            take_value(text)?;
+            if matches!(likeness, Likeness::Sure | Likeness::Possible) {
+                take_value(text)?;
+                continue;
+            }
+            if is_nested && let Some(parent) = cursor.parent() {
+                parent.is_odd = true;
+            }
+            let plain_value = cursor.enter(text, key.as_deref())?;
+            if let Some(plain) = plain_value
+                && let Some(parent) = cursor.parent()
+            {
+                let plain = text_of(plain.trim());
+                parent.scores += u64::from(plain.is_empty() || is_number(&plain));
+                parent.is_odd |= !is_number(&plain);
+            }
         }
         match &options.list {
             Some(list) => {
@@ -321,7 +345,8 @@ impl Json {
         options: &Options,
     ) -> Result<Option<Cells>, RowError> {
         let Some((line, key, value)) = self.next_value(text)? else {
-            return self.check_columns_found(options).map(|()| None);
+            self.check_columns_found(options)?;
+            return Ok(None);
         };
         let whole = || BadRow { line, player: value.clone(), ..BadRow::default() };
         let key = key.map(|key| serde_json::Value::from(key).to_string());
@@ -336,8 +361,8 @@ impl Json {
         let display_name = self.display_name(line, &value, &fields, &columns, options)?;
         let Fields { names, values, .. } = fields;
         let trims = !columns.are_of_export() && !options.is_legacy;
-        let (player, score) =
-            (columns.join_player(trims, |at| text_of(values[at])), text_of(values[columns.score]));
+        let player = columns.join_player(trims, |at| text_of(values[at]));
+        let score = text_of(values[columns.score]);
         let metadata = columns.metadata.map(|at| values[at].to_owned());
         let row = BadRow { line, player, score, metadata, display_name, why: String::new() };
         // A number that is no text has a point, if anything.
@@ -420,12 +445,14 @@ impl Json {
                 _ if values.len() != 2 => None,
                 Some(first) => Some(first.player.min(1)),
                 None if is_name(1) && !is_number(&text_of(values[1])) && !is_name(0) => Some(1),
-                None => is_name(0).then_some(0),
+                None if is_name(0) => Some(0),
+                None => None,
             };
             return Ok(player.map(|player| Columns::by_position(player, 1 - player)));
         }
-        if let Some(first) =
-            self.columns.as_ref().filter(|it| !names.is_empty() && it.names == *names)
+        if let Some(first) = &self.columns
+            && !names.is_empty()
+            && first.names == *names
         {
             return Ok(Some(first.clone()));
         }
@@ -446,6 +473,6 @@ impl Json {
         if first.is_tied.contains(&true) && (options.is_legacy || first.names.len() > COLUMNS_MAX) {
             return fatal_error(line, question_without_rows(first));
         }
-        Ok(agrees.then_some(columns))
+        if agrees { Ok(Some(columns)) } else { Ok(None) }
     }
 }

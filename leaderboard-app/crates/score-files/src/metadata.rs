@@ -38,30 +38,29 @@ pub fn validate_and_compact(json: &str) -> Result<Option<String>, MetadataError>
         return Err(MetadataError::TooDeep);
     }
     let value: Value = serde_json::from_str(&json).map_err(MetadataError::Unreadable)?;
-    Ok((!value.is_null()).then_some(json))
+    if value.is_null() { Ok(None) } else { Ok(Some(json)) }
 }
 
 /// Valid JSON without the white space between its parts, and its depth.
 fn minify_json(json: &str) -> (String, usize) {
     let (mut in_string, mut escaped) = (false, false);
     let (mut depth, mut deepest) = (0, 0);
-    let stays = |character: &char| {
-        if in_string {
-            in_string = escaped || *character != '"';
-            escaped = !escaped && *character == '\\';
-            return true;
-        }
+    let mut minified = String::new();
+    for character in json.chars() {
         match character {
-            '"' => in_string = true,
+            _ if escaped => escaped = false,
+            '\\' if in_string => escaped = true,
+            '"' => in_string = !in_string,
+            _ if in_string => {}
             '[' | '{' => depth += 1,
             ']' | '}' => depth -= 1,
+            _ if character.is_ascii_whitespace() => continue,
             _ => {}
         }
         deepest = deepest.max(depth);
-        !character.is_ascii_whitespace()
-    };
-    let json = json.chars().filter(stays).collect();
-    (json, deepest)
+        minified.push(character);
+    }
+    (minified, deepest)
 }
 
 #[cfg(test)]

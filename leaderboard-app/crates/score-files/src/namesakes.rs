@@ -44,7 +44,9 @@ impl NameTally {
         };
         if !is_new {
             self.repeats += 1;
-            if self.examples.len() < 2 && self.examples.iter().all(|it| it.1 != quoted(player)) {
+            if self.examples.len() < 2
+                && self.examples.iter().all(|(_, name)| *name != quoted(player))
+            {
                 self.examples.push((line, quoted(player)));
             }
         }
@@ -58,7 +60,7 @@ impl NameTally {
     /// The first name that repeats, if nearly all occur once.
     pub(crate) fn rare_repeat(&self) -> Option<&(u64, String)> {
         let is_rare =
-            self.repeats * ROWS_PER_REPEAT_MIN <= self.rows || self.repeats == 1 && self.rows > 3;
+            self.repeats * ROWS_PER_REPEAT_MIN <= self.rows || (self.repeats == 1 && self.rows > 3);
         if is_rare { self.examples.first() } else { None }
     }
 
@@ -156,9 +158,8 @@ impl Namesakes {
         if id.is_empty() || self.id_conflict.is_some() {
             return;
         }
-        if *self.ids.entry(hash(player)).or_insert(hash(id)) != hash(id)
-            || self.ids.len() > NAMES_MAX
-        {
+        let first_id = *self.ids.entry(hash(player)).or_insert(hash(id));
+        if first_id != hash(id) || self.ids.len() > NAMES_MAX {
             self.id_conflict = Some(line);
         }
     }
@@ -175,17 +176,26 @@ impl Namesakes {
         is_sorted: bool,
     ) -> Result<(), RowError> {
         let full_name = self.full_name(columns);
-        let is_asked = full_name.is_some() || self.is_result_list(columns, is_sorted);
-        let repeat = self.tally.examples.first().map(|it| it.0);
-        let Some(line) = self.id_conflict.or(repeat.filter(|_| is_asked)) else { return Ok(()) };
-        // An id may number people, or rows.
-        let mut answers = Vec::from_iter(self.id_conflict.and(columns.id).map(|id| vec![id]));
+        let are_repeats_suspect = full_name.is_some() || self.is_result_list(columns, is_sorted);
+        let first_repeat = self.tally.examples.first().map(|(line, _)| *line);
+        let line = match (self.id_conflict, first_repeat) {
+            (Some(line), _) => line,
+            (None, Some(line)) if are_repeats_suspect => line,
+            (None, _) => return Ok(()),
+        };
+        let mut answers = Vec::new();
+        if self.id_conflict.is_some()
+            && let Some(id) = columns.id
+        {
+            answers.push(vec![id]);
+        }
         answers.extend(full_name.clone());
         answers.extend(census.completions(columns, &[columns.player]));
-        answers
-            .extend(full_name.and_then(|it| census.completions(columns, &it).into_iter().next()));
+        if let Some(full_name) = full_name {
+            answers.extend(census.completions(columns, &full_name).into_iter().next());
+        }
         answers.push(vec![columns.player]);
-        let what = match repeat {
+        let what = match first_repeat {
             Some(_) => self.tally.describe_repeats(),
             None => format!("there are more than {NAMES_MAX} names, whose ids cannot be compared"),
         };
@@ -199,16 +209,21 @@ impl Namesakes {
 
     /// The columns to join, if a neighbouring column has the rest of the names.
     fn full_name(&self, columns: &Columns) -> Option<Vec<usize>> {
-        let (_, &at) = self.neighbours.iter().zip(&columns.neighbours).find(|(seen, at)| {
+        for (seen, &at) in self.neighbours.iter().zip(&columns.neighbours) {
+            let tells_rows_apart = seen.pairs.len() > seen.names.len();
+            if !tells_rows_apart {
+                continue;
+            }
+            if columns.is_name_part(at) {
+                return Some(vec![at, columns.player]);
+            }
             // In a log of games, both players and tracks recur, in many combinations.
             let is_log = 3 * seen.names.len().max(seen.values.len()) <= 2 * seen.pairs.len();
-            seen.pairs.len() > seen.names.len() && (!is_log || columns.is_name_part(**at))
-        })?;
-        Some(if columns.is_name_part(at) {
-            vec![at, columns.player]
-        } else {
-            vec![columns.player, at]
-        })
+            if !is_log {
+                return Some(vec![columns.player, at]);
+            }
+        }
+        None
     }
 
     /// Whether each player should have one row. Equal ids show one person, and the heading `player` is ours for ids.

@@ -49,9 +49,13 @@ impl Notation {
         }
         let usual = match (self.times, two_parts(text, ':')) {
             (Some(Times::MinutesSecondsFraction), Some((seconds, hundredths))) => {
-                let fits =
-                    |min| is_gap || number::billionths(seconds, None).is_ok_and(|it| it >= min);
-                if !self.seconds_min.is_some_and(fits) {
+                let is_seconds = match self.seconds_min {
+                    Some(min) => {
+                        is_gap || number::billionths(seconds, None).is_ok_and(|it| it >= min)
+                    }
+                    None => false,
+                };
+                if !is_seconds {
                     return Err(
                         "the time lacks its minutes or its fraction: write it as in 0:59.12",
                     );
@@ -68,7 +72,8 @@ impl Notation {
             return Err("the time has no unit: write it as in 19:00 or 3:05:00");
         }
         if let Some(usual) = usual {
-            (cells.row.score, cells.mark) = (usual, Some(DecimalMark::Point));
+            cells.row.score = usual;
+            cells.mark = Some(DecimalMark::Point);
         }
         if self.adds_gaps
             && let Ok(value) = number::billionths(split_plus(&cells.row.score).1, cells.mark)
@@ -83,12 +88,15 @@ impl Notation {
     /// The score to which a gap is added. Any other score becomes the leader.
     fn leader_of(&mut self, value: i128, has_plus: bool) -> Result<Option<i128>, &'static str> {
         let leader = self.leader.unwrap_or_default();
-        let is_short = |max| value <= max || TIMES_RATIO_MAX * value < leader;
-        if has_plus || self.unsigned_gap_max.is_some_and(is_short) {
-            let leader = self.leader.filter(|_| !self.is_leader_unclear);
-            return leader
-                .map(Some)
-                .ok_or("it is a gap to an unknown winner: add the winner's score");
+        let is_unsigned_gap = match self.unsigned_gap_max {
+            Some(max) => value <= max || TIMES_RATIO_MAX * value < leader,
+            None => false,
+        };
+        if has_plus || is_unsigned_gap {
+            if self.leader.is_none() || self.is_leader_unclear {
+                return Err("it is a gap to an unknown winner: add the winner's score");
+            }
+            return Ok(Some(leader));
         }
         // The winners of several classes have similar times.
         self.is_leader_unclear = self.unsigned_gap_max.is_some() && 3 * value < 2 * leader;
@@ -128,10 +136,13 @@ impl Notation {
             _ => false,
         };
         // A number in a sheet has lost the last zero of 18.40.
-        let padded = (is_dotted && matches!(kind, CellKind::Number { .. }))
-            .then(|| text.parse::<f64>().ok().map(|it| format!("{it:.2}")))
-            .flatten();
-        match two_parts(padded.as_deref().unwrap_or(text), if is_dotted { '.' } else { ':' }) {
+        let padded = if is_dotted && matches!(kind, CellKind::Number { .. }) {
+            text.parse::<f64>().ok().map(|it| format!("{it:.2}"))
+        } else {
+            None
+        };
+        let separator = if is_dotted { '.' } else { ':' };
+        match two_parts(padded.as_deref().unwrap_or(text), separator) {
             Some((hours, minutes)) if self.times == Some(Times::HoursMinutes) => {
                 Some(format!("{hours}:{minutes}:00"))
             }
@@ -149,5 +160,8 @@ fn two_parts(text: &str, separator: char) -> Option<(&str, &str)> {
 /// Takes off the plus sign, and the unit of a gap such as `+4.2s`.
 fn split_plus(text: &str) -> (bool, &str) {
     let text = text.trim();
-    text.strip_prefix('+').map_or((false, text), |gap| (true, gap.trim_end_matches('s').trim()))
+    match text.strip_prefix('+') {
+        Some(gap) => (true, gap.trim_end_matches('s').trim()),
+        None => (false, text),
+    }
 }

@@ -151,13 +151,16 @@ fn seconds(time: &str) -> Option<String> {
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let mut seconds = 0;
     for (at, part) in clock.split(':').enumerate() {
-        let number: u32 = part.parse().ok().filter(|_| at < 3 && is_digits(part))?;
+        if at >= 3 || !is_digits(part) {
+            return None;
+        }
+        let number: u32 = part.parse().ok()?;
         if at > 0 && (part.len() != 2 || number >= 60) {
             return None;
         }
         seconds = 60 * seconds + u64::from(number);
     }
-    is_digits(fraction).then(|| format!("{seconds}.{fraction}"))
+    if is_digits(fraction) { Some(format!("{seconds}.{fraction}")) } else { None }
 }
 
 /// Parses a score and multiplies it. Without a scale, no time is whole, because it has no unit.
@@ -167,7 +170,8 @@ pub(crate) fn parse_scaled(
     scale: Option<Scale>,
     rounding: Rounding,
 ) -> Result<Score, NumberError> {
-    i64::try_from(multiply(text, mark, scale, rounding)?).ok().and_then(Score::new).ok_or(TooLarge)
+    let product = multiply(text, mark, scale, rounding)?;
+    i64::try_from(product).ok().and_then(Score::new).ok_or(TooLarge)
 }
 
 /// The product has at most 25 digits: any score in billionths, with room for sums.
@@ -182,7 +186,7 @@ fn multiply(
     }
     let text: String = text.trim().chars().map(fold_to_ascii).collect();
     let (is_negative, digits) = split_sign(text.trim());
-    let time = digits.contains(':').then(|| seconds(digits).ok_or(NotANumber)).transpose()?;
+    let time = if digits.contains(':') { Some(seconds(digits).ok_or(NotANumber)?) } else { None };
     let (digits, mark) = match &time {
         Some(_) if scale.is_none() => return Err(NotWhole),
         Some(seconds) => (&**seconds, Some(DecimalMark::Point)),
@@ -211,26 +215,29 @@ fn shift(digits: &str, exponent: i32, rounding: Rounding) -> Result<i128, Number
     if digits.is_empty() {
         return Ok(0);
     }
-    let length = digits.len().checked_add_signed(exponent as isize);
-    if length > Some(25) {
+    let whole_digits = digits.len().checked_add_signed(exponent as isize);
+    let is_below_a_tenth = whole_digits.is_none();
+    let whole_digits = whole_digits.unwrap_or(0);
+    if whole_digits > 25 {
         return Err(TooLarge);
     }
-    let (kept, dropped) = digits.split_at(length.unwrap_or(0).min(digits.len()));
+    let (kept, dropped) = digits.split_at(whole_digits.min(digits.len()));
     let has_only = |digit: char, text: &str| text.chars().all(|it| it == digit);
     let may_drop = match rounding {
         Rounding::Never => false,
         Rounding::OfDoubles => {
-            let reliable = digits.get(kept.len()..DOUBLE_DIGITS).filter(|it| !it.is_empty());
-            length.is_some()
+            let reliable_decimals = digits.get(kept.len()..DOUBLE_DIGITS).unwrap_or_default();
+            !is_below_a_tenth
                 && digits.len() > DOUBLE_DIGITS
-                && reliable.is_some_and(|it| has_only('0', it) || has_only('9', it))
+                && !reliable_decimals.is_empty()
+                && (has_only('0', reliable_decimals) || has_only('9', reliable_decimals))
         }
         Rounding::Nearest => true,
     };
     if !may_drop && !has_only('0', dropped) {
         return Err(NotWhole);
     }
-    let carry = i128::from(length.is_some() && dropped >= "5");
+    let carry = i128::from(!is_below_a_tenth && dropped >= "5");
     Ok((kept.parse().unwrap_or(0) + carry) * 10_i128.pow(exponent.max(0).unsigned_abs()))
 }
 
@@ -273,10 +280,10 @@ fn split_at_decimal_mark(
     let decimal = match text.rfind(is_mark) {
         None => None,
         Some(at) => {
-            let same = text[at..].chars().next().unwrap_or_default();
-            let count = text.matches(same).count();
+            let last_mark = text[at..].chars().next().unwrap_or_default();
+            let count = text.matches(last_mark).count();
             let (before, after) = (&text[..at], &text[at + 1..]);
-            let has_other = before.contains(|c: char| is_mark(c) && c != same);
+            let has_other = before.contains(|c: char| is_mark(c) && c != last_mark);
             let could_be_thousands = after.len() == 3
                 && after.bytes().all(|byte| byte.is_ascii_digit())
                 && (1..=3).contains(&before.len())
@@ -284,8 +291,9 @@ fn split_at_decimal_mark(
                 && before.bytes().all(|byte| byte.is_ascii_digit());
             match mark {
                 _ if count > 1 => None,
-                Some(DecimalMark::Point) => (same == '.').then_some(at),
-                Some(DecimalMark::Comma) => (same == ',').then_some(at),
+                Some(DecimalMark::Point) if last_mark == '.' => Some(at),
+                Some(DecimalMark::Comma) if last_mark == ',' => Some(at),
+                Some(_) => None,
                 None if has_other || has_exponent || !could_be_thousands => Some(at),
                 None => return Err(Ambiguous),
             }

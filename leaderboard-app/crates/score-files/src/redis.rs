@@ -17,7 +17,7 @@ pub(crate) enum RedisLayout {
 impl RedisLayout {
     /// Recognises the output by its first lines. If it `is_told` that it is one, a player may also
     /// be called like the column of a table.
-    pub(crate) fn detect(head: &[u8], is_told: bool) -> Option<Self> {
+    pub(crate) fn detect(head: &[u8], is_format_given: bool) -> Option<Self> {
         let head = String::from_utf8_lossy(head);
         let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
         let lines: Vec<&str> = lines.take(50).collect();
@@ -35,9 +35,10 @@ impl RedisLayout {
         };
         let (pairs, _) = lines.as_chunks();
         let is_header =
-            !is_told && lines.first().is_some_and(|line| headings::is_known_column(line));
-        (lines.len() > 1 && !is_header && pairs.iter().all(|[_, score]| is_number(score)))
-            .then_some(Self::Piped)
+            !is_format_given && lines.first().is_some_and(|line| headings::is_known_column(line));
+        let is_piped =
+            lines.len() > 1 && !is_header && pairs.iter().all(|[_, score]| is_number(score));
+        if is_piped { Some(Self::Piped) } else { None }
     }
 
     /// Whether the first names are numbers too, apart from what may be a title, and nothing says
@@ -49,8 +50,9 @@ impl RedisLayout {
             Self::Terminal => strip_list_numbers(line).map(|item| item.trim_matches('"')),
         });
         let names: Vec<&str> = items.step_by(2).take(25).collect();
-        let is_told = head.contains("(double)") || head.contains("withscores");
-        !is_told && names.iter().skip(usize::from(names.len() > 1)).all(|it| number::is_number(it))
+        let mentions_scores = head.contains("(double)") || head.contains("withscores");
+        let title_lines = usize::from(names.len() > 1);
+        !mentions_scores && names.iter().skip(title_lines).all(|it| number::is_number(it))
     }
 
     /// The next player and score.
@@ -112,16 +114,19 @@ impl RedisLayout {
 
 /// The item after the numbers of its list, as in `1) "alice"` and `1) 1) "alice"`.
 fn strip_list_numbers(line: &str) -> Option<&str> {
-    let after_one = |text: &'_ str| -> Option<usize> {
-        let rest = text.trim_start().trim_start_matches(|c: char| c.is_ascii_digit());
-        let has_digits = rest.len() < text.trim_start().len();
-        rest.strip_prefix(") ").filter(|_| has_digits).map(|rest| text.len() - rest.len())
-    };
-    let mut item = &line[after_one(line)?..];
-    while let Some(at) = after_one(item) {
-        item = &item[at..];
+    let mut item = strip_list_number(line)?;
+    while let Some(rest) = strip_list_number(item) {
+        item = rest;
     }
     Some(item.trim())
+}
+
+fn strip_list_number(text: &str) -> Option<&str> {
+    let text = text.trim_start();
+    if !text.starts_with(|c: char| c.is_ascii_digit()) {
+        return None;
+    }
+    text.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix(") ")
 }
 
 /// Undoes the quotes and escapes of `redis-cli`.

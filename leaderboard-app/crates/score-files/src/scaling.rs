@@ -27,7 +27,10 @@ pub(crate) fn read_score(
     let parse = |scale| number::parse_scaled(text, mark, scale, rounding);
     let needed_scale = || {
         let own = (0..=9).map(Scale).find(|scale| parse(Some(*scale)).is_ok())?;
-        Some(options.finest_scale.filter(|finest| finest.0 > own.0).unwrap_or(own))
+        match options.finest_scale {
+            Some(finest) if finest.0 > own.0 => Some(finest),
+            _ => Some(own),
+        }
     };
 
     let why = match (parse(options.scale), options.scale) {
@@ -46,13 +49,13 @@ pub(crate) fn read_score(
         (Err(NumberError::NotWhole), Some(scale)) if scale.0 > 0 => {
             // The unit of the scores that a board has is known only if it is the board's own.
             let is_unit_known = !options.board_has_scores || options.board_scale == Some(scale);
-            match needed_scale().filter(|_| is_unit_known) {
-                Some(needed) => format!(
+            match needed_scale() {
+                Some(needed) if is_unit_known => format!(
                     "has too many decimals. {}. To keep {}, use --round",
                     advise_rules(needed, is_time, options),
                     scale.0
                 ),
-                None => format!("has too many decimals: use --round to keep {}", scale.0),
+                _ => format!("has too many decimals: use --round to keep {}", scale.0),
             }
         }
         (Err(_), _) if text.is_empty() => return row.clone().reject("the score is missing"),

@@ -69,10 +69,14 @@ pub(crate) struct Totals {
 
 impl Totals {
     pub(crate) fn observe(&mut self, cells: &Cells, score: i128) {
-        let previous = self.previous.replace(score).unwrap_or(score);
+        let previous = self.previous.unwrap_or(score);
+        self.previous = Some(score);
         self.rises |= score > previous;
         self.falls |= score < previous;
-        let usual = self.first.as_ref().map_or(0, |(first, _)| first.filled & !self.ever_empty);
+        let usual = match &self.first {
+            Some((first, _)) => first.filled & !self.ever_empty,
+            None => 0,
+        };
         let sum = [&self.players, &self.group, &self.all].into_iter().find(|it| it.equals(score));
         let follows_total = self.group.rows == 0 && !self.candidates.is_empty();
         let is_above_all = self.players.terms > 1 && score > self.players.max;
@@ -81,7 +85,7 @@ impl Totals {
                 Some(TotalsVerdict::Certain)
             }
             Some(sum) if sum.terms > 1 && follows_total => {
-                judge(cells, sum, usual).max(Some(TotalsVerdict::Possible))
+                Some(judge(cells, sum, usual).unwrap_or(TotalsVerdict::Possible))
             }
             Some(sum) if sum.terms > 1 && score != previous => judge(cells, sum, usual),
             _ if cells.has_total_label && is_above_all => Some(TotalsVerdict::Likely),
@@ -89,15 +93,17 @@ impl Totals {
             _ => {
                 let is_subtotal = self.group.terms == 1 && self.group.value == score;
                 let is_mean = self.players.has_mean(score);
-                let is_likely = is_mean && follows_total
-                    || (is_mean || is_subtotal) && has_caption(&cells.row.player);
-                is_likely.then_some(TotalsVerdict::Likely)
+                let is_likely = (is_mean && follows_total)
+                    || ((is_mean || is_subtotal) && has_caption(&cells.row.player));
+                if is_likely { Some(TotalsVerdict::Likely) } else { None }
             }
         };
         self.sums_up_candidates =
             self.all.equals(score) && !self.players.equals(score) && !follows_total;
         self.all.add(score);
-        if let Some(verdict) = verdict.filter(|_| self.candidates.len() < CANDIDATES_MAX) {
+        if let Some(verdict) = verdict
+            && self.candidates.len() < CANDIDATES_MAX
+        {
             self.candidates.push(Candidate::new(cells, verdict));
             self.group = Sum::default();
             return;
@@ -163,7 +169,9 @@ impl Totals {
 /// if it lacks one of the `usual` cells, such as a rank.
 fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Option<TotalsVerdict> {
     let has_caption = has_caption(&cells.row.player);
-    match (sum.is_distinctive(), has_caption || usual & !cells.filled != 0) {
+    let lacks_usual_cell = usual & !cells.filled != 0;
+    let stands_out = has_caption || lacks_usual_cell;
+    match (sum.is_distinctive(), stands_out) {
         _ if cells.row.player.is_empty() => Some(TotalsVerdict::Certain),
         (false, false) => None,
         (true, true) => Some(TotalsVerdict::Likely),

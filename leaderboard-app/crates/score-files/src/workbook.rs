@@ -64,8 +64,9 @@ impl Sheet {
         let mut workbook = Xlsx::new(file)?;
         let mut reader = workbook.worksheet_cells_reader(&name)?;
         let (mut cells, mut fingerprint) = (Vec::new(), Fingerprint::new(width, limit));
-        let (mut left, mut calculated_columns, mut zeros) =
-            (3 * limit, BTreeSet::new(), Vec::new());
+        let mut bytes_left = 3 * limit;
+        let mut calculated_columns = BTreeSet::new();
+        let mut zero_results = Vec::new();
         let mut merged = BTreeMap::<_, BTreeMap<_, _>>::new();
         while let Some((found, style)) = reader.next_cell_with_style_id()? {
             let (at @ (row, column), value) = (found.get_position(), found.get_value());
@@ -75,14 +76,22 @@ impl Sheet {
             match value {
                 DataRef::Float(_) | DataRef::DateTime(_) if !structure.has_formula(at) => {
                     // Beside typed scores, a result of 0 is plausible.
-                    calculated_columns.extend((!structure.needs_calculation).then_some(column));
+                    if !structure.needs_calculation {
+                        calculated_columns.insert(column);
+                    }
                 }
                 _ if !structure.has_formula(at) => {}
                 // The search for the header is to take it for a number.
-                DataRef::Empty => (cell.text, cell.kind) = ("0".to_owned(), CellKind::Uncalculated),
-                DataRef::Float(0.0) => zeros.push(cells.len()),
-                DataRef::DateTime(time) if time.as_f64() == 0.0 => zeros.push(cells.len()),
-                _ => calculated_columns.extend((!cell.is_aggregate).then_some(column)),
+                DataRef::Empty => {
+                    cell.text = "0".to_owned();
+                    cell.kind = CellKind::Uncalculated;
+                }
+                DataRef::Float(0.0) => zero_results.push(cells.len()),
+                DataRef::DateTime(time) if time.as_f64() == 0.0 => zero_results.push(cells.len()),
+                _ if cell.is_aggregate => {}
+                _ => {
+                    calculated_columns.insert(column);
+                }
             }
             if cell.text.is_empty() {
                 continue;
@@ -90,7 +99,7 @@ impl Sheet {
             let last_row = structure.last_merged_row(at);
             let copies = 1 + usize::from(last_row > row);
             let bytes = copies * (size_of::<(CellPosition, Cell)>() + cell.text.len());
-            left = left.checked_sub(bytes).ok_or_else(|| too_large(limit))?;
+            bytes_left = bytes_left.checked_sub(bytes).ok_or_else(|| too_large(limit))?;
             if last_row > row {
                 merged.entry(column).or_default().insert(row, (last_row, cell.clone()));
             }
@@ -98,7 +107,7 @@ impl Sheet {
         }
         // A library that cannot calculate stores 0 for each formula, and asks for a calculation.
         // LibreOffice saves these zeros again without that request.
-        for at in zeros {
+        for at in zero_results {
             let ((_, column), cell) = &mut cells[at];
             if !calculated_columns.contains(column) {
                 cell.kind = CellKind::Uncalculated;
@@ -106,19 +115,24 @@ impl Sheet {
         }
         cells.sort_by_key(|(at, _)| *at);
         cells.dedup_by_key(|(at, _)| *at);
-        // A record has all cells up to its last one.
-        let rows = cells.chunk_by(|(one, _), (next, _)| one.0 == next.0).filter_map(<[_]>::last);
-        let last_merged = merged.keys().next_back().copied().unwrap_or(0);
-        // Each row also copies the merged cells above it.
-        let longest =
-            |column: &BTreeMap<_, (_, Cell)>| column.values().map(|it| it.1.text.len()).max();
-        let copied = merged.values().filter_map(longest).sum::<usize>() as u64;
-        if rows.map(|((_, column), _)| u64::from(last_merged.max(*column)) + copied).sum::<u64>()
-            > limit as u64
-        {
+        let sheet = Self { name, cells, merged, structure, fingerprint };
+        if sheet.size_as_records() > limit as u64 {
             return Err(too_large(limit));
         }
-        Ok(Self { name, cells, merged, structure, fingerprint })
+        Ok(sheet)
+    }
+
+    fn size_as_records(&self) -> u64 {
+        // A record has all cells up to its last one.
+        let rows = self.cells.chunk_by(|((row, _), _), ((next_row, _), _)| row == next_row);
+        let last_columns = rows.filter_map(<[_]>::last).map(|((_, column), _)| *column);
+        let last_merged = self.merged.keys().next_back().copied().unwrap_or(0);
+        // Each row also copies the merged cells above it.
+        let longest = |column: &BTreeMap<u32, (u32, Cell)>| {
+            column.values().map(|(_, cell)| cell.text.len()).max()
+        };
+        let copied = self.merged.values().filter_map(longest).sum::<usize>() as u64;
+        last_columns.map(|column| u64::from(last_merged.max(column)) + copied).sum()
     }
 
     pub(crate) fn hides_column(&self, at: usize) -> bool {
@@ -146,13 +160,19 @@ impl Sheet {
 
     /// The records from the cell `next` on, which moves along. One blank record stands for a gap.
     pub(crate) fn records_from(&self, next: &mut usize) -> impl Iterator<Item = Record> {
-        let mut expected = next.checked_sub(1).map_or(0, |last| self.cells[last].0.0 + 1);
+        let mut expected_row = if *next == 0 {
+            0
+        } else {
+            let ((previous_row, _), _) = self.cells[*next - 1];
+            previous_row + 1
+        };
         std::iter::from_fn(move || {
             let ((row, _), _) = *self.cells.get(*next)?;
-            if std::mem::replace(&mut expected, row) < row {
+            if expected_row < row {
+                expected_row = row;
                 return Some(Record { line: row.into(), ..Record::default() });
             }
-            expected += 1;
+            expected_row = row + 1;
             let mut cells = Vec::new();
             for ((_, column), cell) in self.cells[*next..].iter().take_while(|(at, _)| at.0 == row)
             {
@@ -209,7 +229,9 @@ fn choose_sheet(
                 width = width.max(column + 1);
             }
         }
-        filled.extend((width > 0).then_some((sheet, width)));
+        if width > 0 {
+            filled.push((sheet, width));
+        }
     }
     if let [(sheet, width)] = *filled {
         return Ok((sheet.name.clone(), width));

@@ -144,19 +144,22 @@ impl RowCounter {
     pub fn add(&mut self, piece: &[u8]) {
         let is_table = !matches!(self.format, Format::Json | Format::Jsonl);
         for byte in piece {
-            self.is_quoted ^= is_table && *byte == b'"';
-            self.lines += u64::from(*byte == b'\n' && !self.is_quoted);
+            match byte {
+                b'"' if is_table => self.is_quoted = !self.is_quoted,
+                b'\n' if !self.is_quoted => self.lines += 1,
+                _ => {}
+            }
         }
     }
 
     /// Whether the file has come to its end, if it has so many rows.
     pub const fn is_complete(&self, rows: u64) -> bool {
-        let around = match self.format {
+        let lines_around_rows = match self.format {
             Format::Jsonl => 0,
             Format::Json => 2,
             Format::Csv | Format::Tsv | Format::Redis => 1,
         };
-        self.lines >= rows.saturating_add(around)
+        self.lines >= rows.saturating_add(lines_around_rows)
     }
 }
 

@@ -28,17 +28,27 @@ pub(super) fn note(candidates: &mut Vec<String>, path: &str) {
 
 impl Candidates {
     /// Judges a list or an object whose members are all known.
-    pub(super) fn close(&mut self, it: &Container) {
+    pub(super) fn close(&mut self, closed: &Container) {
         // A map with an odd value competes with the others, and a wrapper does not.
-        let is_inside = |place: &String| it.path == "." || place.starts_with(&it.path);
-        let wraps = u64::from(self.possible.iter().any(is_inside));
-        let is_map = !it.is_in_list && it.members > 0 && 2 * it.scores >= it.members + wraps;
-        if is_map || it.is_list && it.members == 0 {
-            note(&mut self.possible, &it.path);
+        let is_inside = |place: &String| closed.path == "." || place.starts_with(&closed.path);
+        let is_wrapper = self.possible.iter().any(is_inside);
+        let has_enough_scores = if is_wrapper {
+            2 * closed.scores > closed.members
+        } else {
+            2 * closed.scores >= closed.members
+        };
+        let is_map = !closed.is_in_list && closed.members > 0 && has_enough_scores;
+        let is_empty_list = closed.is_list && closed.members == 0;
+        if is_map || is_empty_list {
+            note(&mut self.possible, &closed.path);
         }
-        self.has_odd |= it.is_odd && !it.is_list && self.possible.contains(&it.path);
-        let shape = it.first_index.map(|index| (index, it.members));
-        self.has_columns |= shape.is_some() && shape == self.last_shape;
+        if closed.is_odd && !closed.is_list && self.possible.contains(&closed.path) {
+            self.has_odd = true;
+        }
+        let shape = closed.first_index.map(|index| (index, closed.members));
+        if shape.is_some() && shape == self.last_shape {
+            self.has_columns = true;
+        }
         self.last_shape = shape;
     }
 

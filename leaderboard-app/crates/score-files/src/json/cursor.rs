@@ -182,7 +182,8 @@ fn first_value(ahead: &[u8]) -> Option<&[u8]> {
             _ => {}
         }
     }
-    (ahead.len() < ITEM_BYTES_MAX && depth == 0 && !is_text).then_some(ahead)
+    let ends_with_input = ahead.len() < ITEM_BYTES_MAX && depth == 0 && !is_text;
+    if ends_with_input { Some(ahead) } else { None }
 }
 
 /// Takes the value that begins here.

@@ -28,8 +28,10 @@ struct Shape {
 impl Shape {
     fn add(&mut self, cells: &Cells, value: i128) {
         if self.count == 0 {
-            (self.line, self.text) = (cells.row.line, quoted(&cells.row.score));
-            (self.first, self.min) = (value, value.abs());
+            self.line = cells.row.line;
+            self.text = quoted(&cells.row.score);
+            self.first = value;
+            self.min = value.abs();
         }
         self.min = self.min.min(value.abs());
         self.count += 1;
@@ -92,7 +94,9 @@ impl ColumnShapes {
     pub(crate) fn observe(&mut self, cells: &Cells, options: &Options) -> Option<i128> {
         let (has_plus, written) = split_plus(&cells.row.score);
         let clock = ClockTime::parse(written).filter(|it| it.is_ambiguous);
-        if let Some(clock) = clock.filter(|it| it.is_dotted || !is_sexagesimal(it.last)) {
+        if let Some(clock) = clock
+            && (clock.is_dotted || !is_sexagesimal(clock.last))
+        {
             self.unclear_times.add(cells, 0);
             self.shown.add(cells, 0);
             self.has_dotted_times |= clock.is_dotted;
@@ -106,8 +110,10 @@ impl ColumnShapes {
             }
         }
         let usual = Notation::default().usual_spelling(written, &cells.kind);
-        let (text, mark) =
-            usual.as_deref().map_or((written, cells.mark), |it| (it, Some(DecimalMark::Point)));
+        let (text, mark) = match usual.as_deref() {
+            Some(usual) => (usual, Some(DecimalMark::Point)),
+            None => (written, cells.mark),
+        };
         let value = number::billionths(text, mark);
         if value == Err(NumberError::Ambiguous) {
             let as_fraction = number::billionths(&text.replace(',', "."), Some(DecimalMark::Point));
@@ -115,13 +121,14 @@ impl ColumnShapes {
             self.unclear_commas += u64::from(text.contains(','));
             self.has_trailing_zero |= text.ends_with('0');
         }
-        let (value, is_time) = (value.ok()?, text.contains(':'));
+        let Ok(value) = value else { return None };
+        let is_time = text.contains(':');
         let is_fraction = value % ONE != 0;
         let is_refused = is_fraction && options.scale == Some(Scale(0)) && !options.round;
         let proves_mark = cells.mark.is_none() && !is_refused;
-        if let Some(last) = written.rmatches(['.', ',']).next().filter(|_| proves_mark) {
+        if proves_mark && let Some(last) = written.rmatches(['.', ',']).next() {
             let groups_thousands = !is_time && written.matches(last).count() > 1;
-            let is_point = (last == ".") != groups_thousands;
+            let is_point = if groups_thousands { last == "," } else { last == "." };
             self.has_point |= is_point;
             self.has_comma |= !is_point;
         }
@@ -163,7 +170,8 @@ impl ColumnShapes {
             if self.sum == 0 {
                 self.first = value;
             } else {
-                self.falls |= value < std::mem::replace(&mut self.latest, value);
+                self.falls |= value < self.latest;
+                self.latest = value;
             }
             self.sum += value;
         }
@@ -203,9 +211,11 @@ impl ColumnShapes {
     /// thousandths are the only unit that fits. Beside `12,444`, 950 means thousands, and 13 does not.
     fn commas_group_thousands(&self) -> bool {
         let are_hundreds = (100 * ONE..1000 * ONE).contains(&self.whole.max);
-        self.unclear_commas == self.needs_mark.count
-            && (self.has_trailing_zero && (self.whole.max == 0 || are_hundreds)
-                || are_hundreds && self.whole.max > 2 * self.needs_mark.max)
+        let all_have_commas = self.unclear_commas == self.needs_mark.count;
+        let zero_suggests_thousands =
+            self.has_trailing_zero && (self.whole.max == 0 || are_hundreds);
+        let sizes_suggest_thousands = are_hundreds && self.whole.max > 2 * self.needs_mark.max;
+        all_have_commas && (zero_suggests_thousands || sizes_suggest_thousands)
     }
 
     pub(crate) fn notation(&self, options: &Options) -> Result<Notation, RowError> {
@@ -215,13 +225,18 @@ impl ColumnShapes {
                  it, or --gaps keep if it is a score",
             );
         }
-        let outliers = self.outliers().filter(|_| !self.is_excerpt);
+        let outliers = if self.is_excerpt { None } else { self.outliers() };
         let may_lack_signs = self.has_times() && !self.with_plus.occurs() && !self.is_excerpt;
         let has_unsigned_gaps = may_lack_signs && options.gaps == Some(Gaps::Add);
-        let unsigned_gaps = outliers.filter(|_| has_unsigned_gaps);
+        let outliers_are_gaps = has_unsigned_gaps && outliers.is_some();
+        let outliers_are_numbers = outliers == Some(0);
         if options.times.is_none() {
             self.check_times()?;
-            outliers.filter(|_| unsigned_gaps.is_none()).map_or(Ok(()), |it| self.ask_unit(it))?;
+            if let Some(colons) = outliers
+                && !outliers_are_gaps
+            {
+                self.ask_unit(colons)?;
+            }
         }
         if (options.gaps, options.times) == (None, None)
             && may_lack_signs
@@ -236,34 +251,48 @@ impl ColumnShapes {
         let numbers_are_clocks = match options.times {
             Some(Times::HoursMinutes) => true,
             Some(Times::MinutesSeconds) => {
-                outliers == Some(0) || !self.has_times() || self.is_excerpt
+                outliers_are_numbers || !self.has_times() || self.is_excerpt
             }
             _ => false,
         };
         // A list of refused rows is respelled already, and only h:m can be applied twice.
         let is_applied = self.is_excerpt && options.times != Some(Times::HoursMinutes);
+        let seconds_min = if self.may_lack_minutes() {
+            Some(self.seconds_and_hundredths.min / TIMES_RATIO_MAX)
+        } else {
+            None
+        };
+        let unsigned_gap_max = match outliers {
+            _ if !has_unsigned_gaps => None,
+            Some(colons) => Some(self.max_with(colons)),
+            None => Some(0),
+        };
         Ok(Notation {
             times: options.times.map(|it| if is_applied { Times::HoursMinutesSeconds } else { it }),
             adds_gaps: options.gaps == Some(Gaps::Add),
             has_times: self.has_times(),
             has_dotted_times: self.has_dotted_times,
             has_signs: self.has_negative || self.with_plus.occurs(),
-            real_time_max: self.exact_times.max * if outliers == Some(0) { 4 } else { 2 },
-            seconds_min: self
-                .may_lack_minutes()
-                .then_some(self.seconds_and_hundredths.min / TIMES_RATIO_MAX),
-            numbers_are_clocks: numbers_are_clocks && unsigned_gaps.is_none(),
-            unsigned_gap_max: has_unsigned_gaps.then(|| outliers.map_or(0, |it| self.max_with(it))),
+            real_time_max: self.exact_times.max * if outliers_are_numbers { 4 } else { 2 },
+            seconds_min,
+            numbers_are_clocks: numbers_are_clocks && !outliers_are_gaps,
+            unsigned_gap_max,
             ..Notation::default()
         })
     }
 
     /// The number of colons up to which all times are far shorter than all the others.
     fn outliers(&self) -> Option<usize> {
-        (0..2).rev().filter(|colons| self.by_colons[*colons].occurs()).find(|colons| {
+        for colons in [1, 0] {
             let longer = self.by_colons[colons + 1..].iter().filter(|it| it.occurs());
-            longer.map(|it| it.min).min() > Some(TIMES_RATIO_MAX * self.max_with(*colons))
-        })
+            if self.by_colons[colons].occurs()
+                && let Some(shortest_other) = longer.map(|it| it.min).min()
+                && shortest_other > TIMES_RATIO_MAX * self.max_with(colons)
+            {
+                return Some(colons);
+            }
+        }
+        None
     }
 
     /// Whether rising times follow a far longer one that is not their total, as in a tour's standings.
@@ -285,7 +314,8 @@ impl ColumnShapes {
             (self.by_colons[2].occurs(), "--times m:s:f if the others end in hundredths, "),
             (!self.with_plus.occurs(), "--gaps add if it is a gap to the winner, "),
         ];
-        let answers: String = answers.iter().filter(|it| it.0).map(|it| it.1).collect();
+        let answers: String =
+            answers.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text).collect();
         self.by_colons[colons].ask(&format!(
             "is far shorter than other times: use {answers}or --times h:m:s if all are right"
         ))
@@ -306,7 +336,7 @@ impl ColumnShapes {
         let follow_winner =
             winners.line < gaps.line && winners.max > gaps.max && !self.has_negative;
         let are_typical = gaps.count > winners.count || self.shown.occurs();
-        gaps.occurs() && winners.occurs() && (self.has_times() || follow_winner && are_typical)
+        gaps.occurs() && winners.occurs() && (self.has_times() || (follow_winner && are_typical))
     }
 
     fn check_times(&self) -> Result<(), RowError> {
@@ -352,12 +382,14 @@ impl ColumnShapes {
         let Some(board) = options.board_scale else { return Ok(options.scale) };
         let may_be_stored = (is_export || self.is_excerpt) && !self.shown.occurs();
         match options.scale {
-            Some(given) if given == board || given.0 == 0 && !self.has_times() => Ok(Some(given)),
+            Some(given) if given == board => Ok(Some(given)),
+            Some(given) if given.0 == 0 && !self.has_times() => Ok(Some(given)),
             // The stored scores of a board with fewer decimals, or the refused rows among them.
             Some(given) if may_be_stored && given.0 < board.0 => Ok(Some(given)),
             None if board.0 == 0 => Ok(Some(board)),
-            None if !self.whole.occurs() => Ok(self.shown.occurs().then_some(board)),
-            None => self.ask_scale(board),
+            None if self.whole.occurs() => self.ask_scale(board),
+            None if self.shown.occurs() => Ok(Some(board)),
+            None => Ok(None),
             // A list of refused rows has the scale of its import, and takes no other.
             Some(_) if self.is_excerpt => fatal_error(
                 self.shown.line.max(1),

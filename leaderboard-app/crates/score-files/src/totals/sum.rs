@@ -24,11 +24,7 @@ impl Sum {
         self.magnitude += score.abs();
         self.rows += 1;
         self.terms += u64::from(score != 0);
-        let mut rest = score.abs();
-        while self.step != 0 {
-            (rest, self.step) = (self.step, rest % self.step);
-        }
-        self.step = rest;
+        self.step = greatest_common_divisor(score.abs(), self.step);
     }
 
     /// Each term may have been rounded to a billionth.
@@ -55,4 +51,11 @@ impl Sum {
             // Equal terms only count their rows.
             && self.magnitude > self.terms as i128 * self.step
     }
+}
+
+const fn greatest_common_divisor(mut a: i128, mut b: i128) -> i128 {
+    while b != 0 {
+        (a, b) = (b, a % b);
+    }
+    a
 }

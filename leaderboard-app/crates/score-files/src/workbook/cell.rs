@@ -20,14 +20,17 @@ pub(super) fn typed(value: &DataRef<'_>, format: &str) -> Cell {
         DataRef::Error(error) => (error.to_string(), CellKind::Other),
         DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (text.clone(), CellKind::Time),
         DataRef::DateTime(time) => {
-            let (days, has) = (time.as_f64(), |codes| has_code(format, codes));
-            if time.is_duration() || days < 1.0 || has("hs") && !has("dy") && days < DAYS_MAX {
+            let days = time.as_f64();
+            let has = |codes| has_code(format, codes);
+            let shows_only_time = has("hs") && !has("dy");
+            if time.is_duration() || days < 1.0 || (shows_only_time && days < DAYS_MAX) {
                 // Below a microsecond is the error of the stored fraction of a day.
                 let microseconds = (days * 86_400e6).round() as i64;
                 let kind =
                     if has("h") && !has("s") { CellKind::HoursAndMinutes } else { CellKind::Time };
-                let first = tokens(format).into_iter().next().filter(|_| days >= 0.0);
-                let is_gap = matches!(first, Some(Token::Code('+') | Token::Literal('+')));
+                let first = tokens(format).into_iter().next();
+                let is_gap =
+                    days >= 0.0 && matches!(first, Some(Token::Code('+') | Token::Literal('+')));
                 let time = spell(i128::from(microseconds) * 1000, true);
                 (if is_gap { format!("+{time}") } else { time }, kind)
             } else {
@@ -41,8 +44,12 @@ pub(super) fn typed(value: &DataRef<'_>, format: &str) -> Cell {
 fn number(value: f64, format: &str) -> (String, CellKind) {
     if value.fract() != 0.0 {
         // A spreadsheet shows 15 digits, which hides the error of most calculations.
-        let shown = format!("{value:.14e}").parse().ok().filter(|_| value.abs() < 1e14);
-        return (shown.unwrap_or(value).to_string(), CellKind::Number { as_name: None });
+        let shown: f64 = if value.abs() < 1e14 {
+            format!("{value:.14e}").parse().unwrap_or(value)
+        } else {
+            value
+        };
+        return (shown.to_string(), CellKind::Number { as_name: None });
     }
     let digits = value.to_string();
     let name = match value.abs() >= 1e15 {

@@ -37,10 +37,14 @@ impl Fingerprint {
         let (last_row, last_column) = self.last.unwrap_or_default();
         let mut repeat = |it: char, times: u32| self.text.extend((0..times).map(|_| it));
         if row > last_row {
-            repeat('\t', self.last.map_or(0, |_| self.width - 1 - last_column));
+            if self.last.is_some() {
+                repeat('\t', self.width - 1 - last_column);
+            }
             repeat('\n', row - last_row);
+            repeat('\t', column);
+        } else {
+            repeat('\t', column - last_column);
         }
-        repeat('\t', if row > last_row { column } else { column - last_column });
         if matches!(value, DataRef::Float(_)) {
             self.points.extend(text.find('.').map(|at| self.text.len() + at));
         }
@@ -51,8 +55,10 @@ impl Fingerprint {
 
     pub(super) fn text(&self, mark: DecimalMark) -> Vec<u8> {
         let mut text = [self.text.as_bytes(), b"\n"].concat();
-        for at in self.points.iter().filter(|_| mark == DecimalMark::Comma) {
-            text[*at] = b',';
+        if mark == DecimalMark::Comma {
+            for at in &self.points {
+                text[*at] = b',';
+            }
         }
         text
     }

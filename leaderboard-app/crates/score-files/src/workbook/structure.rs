@@ -54,8 +54,10 @@ impl Structure {
         this.read_sheet(package, &sheet)?;
         for table in package.links(&sheet, "table")?.into_values().collect::<BTreeSet<_>>() {
             package.scan(&table, &mut |node| {
-                if let Some((first, last)) = range(node).filter(|_| node.is_set("totalsRowCount")) {
-                    this.totals.insert((last.0, first.1), last.1);
+                if let Some(((_, first_column), (last_row, last_column))) = range(node)
+                    && node.is_set("totalsRowCount")
+                {
+                    this.totals.insert((last_row, first_column), last_column);
                 }
             })?;
         }
@@ -81,7 +83,7 @@ impl Structure {
         package: &mut Package<impl Read + Seek>,
         part: &str,
     ) -> Result<(), PackageFault> {
-        let mut at: CellPosition = (0, 0);
+        let (mut row, mut column) = (0_u32, 0_u32);
         // Of the cells that share a formula, only the first has its text.
         let (mut formula, mut shared) = (None::<(Option<u32>, String)>, BTreeMap::new());
         package.scan(part, &mut |node| match node {
@@ -94,26 +96,36 @@ impl Structure {
                 self.hidden_columns[min - 1..max.max(min)].fill(true);
             }
             XmlNode::Start("row", _) => {
-                at = (node.number("r").map_or(at.0, |row| row.saturating_sub(1)), 0);
-                if node.is_set("hidden")
-                    || node.number("ht") == Some(0) && node.is_set("customHeight")
-                {
-                    self.hidden_rows.insert(at.0);
+                if let Some(number) = node.number("r") {
+                    row = number.saturating_sub(1);
+                }
+                column = 0;
+                let has_no_height = node.number("ht") == Some(0) && node.is_set("customHeight");
+                if node.is_set("hidden") || has_no_height {
+                    self.hidden_rows.insert(row);
                 }
             }
-            XmlNode::End("row") => at.0 = at.0.saturating_add(1),
+            XmlNode::End("row") => row = row.saturating_add(1),
             XmlNode::Start("c", _) => {
-                at = node.attribute("r").and_then(|it| position(&it)).unwrap_or(at);
+                if let Some(stated) = node.attribute("r").and_then(|it| position(&it)) {
+                    (row, column) = stated;
+                }
             }
-            XmlNode::End("c") => at.1 += 1,
+            XmlNode::End("c") => column += 1,
             XmlNode::Start("f", _) => formula = Some((node.number("si"), String::new())),
             XmlNode::Text(more) => {
-                formula.iter_mut().for_each(|(_, text)| text.extend([more, " "]));
+                if let Some((_, text)) = &mut formula {
+                    text.extend([more, " "]);
+                }
             }
             XmlNode::End("f") => {
-                let (id, text) = formula.take().unwrap_or_default();
-                let own = self.aggregates(&text, at);
-                self.formulas.insert(at, id.map_or(own, |id| *shared.entry(id).or_insert(own)));
+                let (shared_id, text) = formula.take().unwrap_or_default();
+                let text_aggregates = self.aggregates(&text, (row, column));
+                let aggregates = match shared_id {
+                    Some(id) => *shared.entry(id).or_insert(text_aggregates),
+                    None => text_aggregates,
+                };
+                self.formulas.insert((row, column), aggregates);
             }
             XmlNode::Start("mergeCell", _) => {
                 self.merged.extend(range(node).map(|(first, last)| (first, last.0)));
