@@ -1,24 +1,32 @@
 //! `leaderboard backup restore-board`: brings one board back into a running cluster.
 //!
+//! The board comes from a *source*: an archive of the log, a backup file or a data directory. It is
+//! restored as it was last, as it was at some moment, or without a *mistake*: log entries that the
+//! operator names. The last of these is an *undo*.
+//!
 //! **The result of an undo is what the state machine makes of the log without the mistake.** So the
-//! command runs the log twice, as it happened and without those entries, and compares the outcomes.
+//! command runs the log twice and compares the outcomes. The *first run* has all entries, and the
+//! *second run* lacks the mistake. A *conflict* is an effect of the restore that nobody has asked
+//! for, such as the loss of another player's score. It stops the restore, unless that is forced.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`selection`], [`search`] | the entries to leave out; the last moment of a deleted board |
-//! | [`rebuild`], [`mistake`] | the second run, and what its mistake names |
-//! | [`shown`] | the hidden rows that the second run has ranked on its way |
-//! | [`plan`], [`compare`], [`conflicts`] | the outcome against the live board |
-//! | [`erasures`] | the erasures that the source may lack |
-//! | [`upload`], [`cluster`] | the steps that commit it |
-//! | [`shortage`] | the memory that the nodes lack for it |
+//! | [`selection`] | the entries to leave out |
+//! | [`search`] | the last moment at which the source has the board |
+//! | [`rebuild`] | the two runs |
+//! | [`mistake`] | the players and rules that the mistake has changed |
+//! | [`shown`] | the rows that the first run has hidden while the second ranked them |
+//! | [`plan`], [`compare`], [`conflicts`] | the comparison with the cluster's board |
+//! | [`erasures`] | whether the source may have a person whom the cluster has erased |
+//! | [`upload`], [`cluster`] | the requests that put the restored board into the cluster |
+//! | [`shortage`] | the advice if the nodes lack memory for the board |
 //!
-//! Later removals hold for a board of the past too, even a `players remove` that found no score
-//! because the board was gone. The removal of one false score takes only a row with that very
-//! score.
+//! A player who was removed later is also removed from a board of the past. That holds even if
+//! `players remove` found no score, because the board was deleted at the time. If only one false
+//! score was removed, the board of the past loses the row only if it has that very score.
 //!
-//! For a deleted board, the memory of the command grows with the number of players, and a dry run
-//! takes much less.
+//! To restore a deleted board, the command needs memory in proportion to the number of players. A
+//! dry run needs much less.
 
 mod cluster;
 mod compare;
@@ -141,11 +149,12 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?.with_pool_size(1);
     let accepts_erased = args.with_erased || args.force;
     let mut cluster = Cluster::connect(client, &args.source, &request.name, accepts_erased).await?;
-    // Before the replay, which may take minutes.
+    // This is checked before the runs, which may take minutes.
     let replaces = cluster.has_board().await?;
     if replaces {
         check_replacement(args, &request, cluster.is_own())?;
     }
+
     let mut runs = Runs::start(&request, &mut cluster).await?;
     let name = &request.name;
     if args.dry_run {
@@ -156,6 +165,8 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         }
         return Ok(());
     }
+
+    // Shows the plan before the upload. Returns whether it has waited for the operator's answer.
     let review = |plan: &RestorePlan<'_>| {
         let asks_operator = plan.replaces() && !args.yes && is_interactive();
         if !asks_operator {
@@ -185,6 +196,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Prints the lines as progress messages, apart from the command's result.
 fn tell(text: &str) {
     for line in text.lines() {
         print_progress(&sanitize(line));
@@ -205,6 +217,8 @@ fn describe_plan(name: &BoardId, plan: &RestorePlan<'_>) -> String {
     plan.notes.iter().fold(changes, |text, note| text + note + "\n")
 }
 
+/// Reports a finished restore. `is_own` tells whether the source is of the cluster that got the
+/// board, and `forces` whether `--force` was given.
 fn report(name: &BoardId, restored: &Restored, is_own: bool, forces: bool) {
     let Restored { index, has_replaced, summary, has_import, accepted, late } = restored;
     let verb = if forces { "forced" } else { "restored" };
@@ -224,7 +238,8 @@ fn report(name: &BoardId, restored: &Restored, is_own: bool, forces: bool) {
     print_progress(&format!("The restore is entry {index}{way_back}."));
 }
 
-/// Checks that the existing board may go.
+/// Checks that the restore may replace the existing board. `is_own` tells whether the source is of
+/// the cluster that gets the board.
 fn check_replacement(
     args: &RestoreBoardArgs,
     request: &RestoreRequest,

@@ -1,4 +1,9 @@
-//! The running cluster that gets a board, over HTTP.
+//! The running cluster that gets a restored board, reached over HTTP, and the *source*: the archive
+//! or backup that the board comes from.
+//!
+//! A restore is a series of *steps*: `Begin`, the parts of the board, and `Finish`. It must not
+//! bring back a person whom the cluster has *erased*. The command usually learns of erasures from
+//! the cluster's log. If it cannot follow that log, it downloads the cluster's state instead.
 
 use std::path::Path;
 use std::time::Duration;
@@ -29,7 +34,7 @@ use crate::exit::Failure;
 use crate::output::{print_progress, progress};
 use crate::scores::requests::{board_path, new_idempotency_key, unexpected_response};
 
-/// For how long a step is repeated, as through an election.
+/// For how long a request is retried, so that it outlasts an election.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -37,20 +42,21 @@ pub(super) struct Cluster<'a> {
     client: Client,
     reader: LogReader,
     source: &'a Path,
-    /// The source for the next use, if it is open.
+    /// The source as `connect` has opened it, until its first use.
     opened: Option<Source>,
     /// The name of the restored board.
     name: &'a BoardId,
-    /// Its id, if the source is of this cluster.
+    /// The id of the cluster, if the source is of this cluster.
     own: Option<u128>,
-    /// The index of the last erasure in the downloaded state. No log tells the command of a later one.
+    /// The index of the last erasure in the downloaded state. It is `None` if no download is in
+    /// use, or if the cluster's version does not track erasures.
     last_erasure: Option<u64>,
     /// The user accepts that the board may bring an erased player back.
     accepts_erased: bool,
 }
 
 impl<'a> Cluster<'a> {
-    /// Finds out whose the source is, and gives a backup that runs a moment to reach the present.
+    /// Opens the source, and finds out whether it is of this cluster.
     pub(super) async fn connect(
         client: Client,
         path: &'a Path,
@@ -61,12 +67,16 @@ impl<'a> Cluster<'a> {
         let view = client.with_purpose(&routes::RESTORE_BOARD).fetch_any_view().await?.0;
         let own =
             source.manifest.cluster.filter(|id| view.cluster_id == Some(format!("{id:032x}")));
-        // Mistaken for another cluster, it would not be asked for what the source lacks.
+
+        // A node that is not sure of its cluster can make the cluster's own source seem foreign.
+        // The command would then not read the cluster's log for the entries that the source lacks.
         let seems_foreign = source.manifest.cluster.is_some() && own.is_none();
         if seems_foreign && (view.commit_index == 0 || view.is_unconfirmed) {
             let message = "the first endpoint does not know its cluster yet: try again, or put another one first in --endpoints";
             return Err(failure(message.to_owned()));
         }
+
+        // A backup may be writing to the archive. Give it a moment to reach the commit index.
         let deadline = Instant::now() + 3 * LAG;
         while own.is_some()
             && source.is_archive()
@@ -97,6 +107,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Sends a request to the board's path plus `suffix`, and retries it for the time `within`.
     async fn request(
         &self,
         method: &Method,
@@ -113,6 +124,7 @@ impl<'a> Cluster<'a> {
         parse_response(&self.persist(send, within).await?)
     }
 
+    /// Tries the endpoints again and again, until one answers or the time `within` is over.
     async fn persist<'s, T, F: Future<Output = Result<T, RequestError>>>(
         &'s self,
         send: impl Fn(&'s str, Duration) -> F + Copy,
@@ -130,7 +142,9 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// From the first step on, whose answer this is, the nodes apply each erasure to the restored board.
+    /// Cancels the restore `id` if a person was erased between the download and the `Begin` step,
+    /// unless the operator accepts that. `begun` is the answer to that step. From that step on, the
+    /// nodes themselves apply each erasure to the restored board.
     async fn check_no_erasure_since_download(&self, id: u64, begun: &Value) -> Result<(), Failure> {
         let Some(known) = self.last_erasure else { return Ok(()) };
         if begun["last_erasure"] == known {
@@ -165,6 +179,7 @@ impl<'a> Cluster<'a> {
 impl Site for Cluster<'_> {
     async fn source(&mut self, after: Duration) -> Result<Source, Failure> {
         sleep(after).await;
+        // The caller reads the source to make a new plan, so an earlier download is outdated.
         self.last_erasure = None;
         match self.opened.take() {
             Some(source) => Ok(source),
@@ -215,6 +230,7 @@ impl Site for Cluster<'_> {
             }
             RestoreStep::Cancel { id } => json!({ "step": "cancel", "id": id.0 }),
         };
+        // A cancellation need not succeed, because the nodes drop an idle restore after a while.
         let within = if matches!(step, RestoreStep::Cancel { .. }) {
             self.client.timeout
         } else {

@@ -1,5 +1,10 @@
-//! The comparison of a restored board with a live one: the preview, and the conflicts that only the
-//! command can find.
+//! The comparison of a restored board with the *live* board that it replaces: the preview for the
+//! operator, and the conflicts that only the command finds, and not the nodes.
+//!
+//! The *mistake* is the log entries that an undo leaves out. The boards may differ in the players
+//! and rules that it has changed. A board has a ranking for each season, and one for all time,
+//! whose season is `None`. A *seal* makes the ranks of an ended season final. Throughout, `old` is
+//! of the live board and `new` of the restored one.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -17,7 +22,7 @@ use super::mistake::Mistake;
 /// How many rows of the top, and how many losers, a preview shows.
 const SHOWN: usize = 5;
 
-/// Whether nobody could tell the boards apart, except by entity tags.
+/// Whether no client could tell the boards apart, except by their HTTP entity tags.
 pub(super) fn is_same(live: Board<'_>, restored: Board<'_>) -> bool {
     fn head(it: Season<'_>) -> impl PartialEq {
         (it.name(), it.is_open(), it.until(), it.seal())
@@ -45,6 +50,7 @@ pub(super) fn check_rules(
     }
 }
 
+/// The name of each rule that differs, with a description of the change.
 fn changed_rules(live: Board<'_>, restored: Board<'_>) -> Vec<(String, String)> {
     let new = rules_of(restored);
     let changed = rules_of(live).into_iter().filter(|(name, old)| new[name] != *old);
@@ -61,11 +67,13 @@ pub(super) fn check_losses(
     to: &mut Conflicts,
 ) {
     for (season, old) in live.rankings() {
+        // Any change in a sealed season is reported as a conflict of its seal.
         if season.and_then(Season::seal).is_some() {
             continue;
         }
         let Some(new) = restored.counterpart(season) else {
-            // The scores of an open one have counted in the season that is open instead.
+            // The restored board lacks this season. If the season is open, nothing is lost: its
+            // scores have counted in the season that is open on the restored board instead.
             if let Some(season) = season
                 && !season.is_open()
                 && !old.is_empty()
@@ -86,7 +94,8 @@ pub(super) fn check_losses(
     }
 }
 
-/// Whether a row lacks something that another has. A sum that lacks a part is smaller, whichever end is the best.
+/// Whether the score `one` lacks a submission that `other` has, to judge by how the board combines
+/// submissions. A sum that lacks one is nearer to zero, whichever end of the ranking is the best.
 fn has_less(rules: &Rules, one: Score, other: Score) -> bool {
     match rules.operator {
         Operator::Sum => one.get().abs() < other.get().abs(),
@@ -96,12 +105,14 @@ fn has_less(rules: &Rules, one: Score, other: Score) -> bool {
     }
 }
 
-/// By how much one score is better than another.
+/// By how much `one` is better than `other`. It is negative if `one` is worse.
 fn lead(rules: &Rules, one: Score, other: Score) -> i64 {
     if rules.order == Order::Desc { one.get() - other.get() } else { other.get() - one.get() }
 }
 
-/// Finds the players who were unhidden, and whom a board of the past ranks better than a moderator has left them.
+/// Finds the false scores that a board of the past would rank. `players` were unhidden after its
+/// moment, perhaps because a moderator had corrected their scores. So it is a conflict if the
+/// restored board ranks such a player with a better score than the live board has.
 pub(super) fn check_unhidden(
     live: Board<'_>,
     restored: Board<'_>,
@@ -113,6 +124,7 @@ pub(super) fn check_unhidden(
         for player in players.iter().filter(|it| new.ranks(it)) {
             let is_better_than_live = match (new.score_of(player), old.score_of(player)) {
                 (Some(new_score), Some(old_score)) => lead(live.rules(), new_score, old_score) > 0,
+                // The live board has no row of this player.
                 _ => true,
             };
             if is_better_than_live {
@@ -131,6 +143,8 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
         let rows = describe_rows(live.and_then(|it| it.counterpart(season)), new);
         let live_seal = live.zip(season).and_then(|(live, it)| live.season(it.name())?.seal());
         let is_newly_sealed = season.and_then(Season::seal).is_some_and(|it| Some(it) != live_seal);
+
+        // The ranking of all time always gets a line, and a season only if it changes.
         if rows.is_some() || season.is_none() {
             let _ = writeln!(text, "{name}: {}", rows.as_deref().unwrap_or("no score changes"));
         }
@@ -153,6 +167,7 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
             let _ = writeln!(text, "  loses most: {losers}");
         }
     }
+
     let Some(live) = live else { return text };
     for season in live.seasons().filter(|it| restored.counterpart(Some(*it)).is_none()) {
         let rows = pluralize(season.scores().len(), "row");
@@ -164,7 +179,8 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
     text
 }
 
-/// `None` if no row comes, goes, gets another score, or is hidden or shown.
+/// Counts the differences of a ranking. Returns `None` if no row comes, goes, gets another score,
+/// or is hidden or unhidden.
 fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
     let mut kept = 0;
     let mut changed: u64 = 0;
@@ -187,14 +203,16 @@ fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
     Some(format!("{} added, {changed} changed, {removed} removed", pluralize(added, "row")))
 }
 
-/// The ranked players whose scores of all time get worse by most. One who goes counts as if the score were 0.
+/// The ranked players whose scores of all time get worse by most, or `None` if nobody loses.
 fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
+    // The loss, the player, the old score and the new one. The greatest loss comes first.
     let mut losers: Vec<(i64, &str, Score, Option<Score>)> = Vec::new();
     for row in live.all_time().rows_at(0) {
         let old = row.place.score;
         let new = restored.all_time().score_of(row.player);
         let loss = match new {
             Some(new) => lead(live.rules(), old, new),
+            // A player who goes loses the whole score, and is a loser even with a score of 0.
             None => old.get().abs().max(1),
         };
         let rank = losers.partition_point(|&(other_loss, ..)| other_loss >= loss);

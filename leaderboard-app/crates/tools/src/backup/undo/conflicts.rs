@@ -1,11 +1,8 @@
-//! What stands against a restore, in words: each kind with its players, seasons or rules, and the way on.
+//! The *conflicts* of a restore, in words for the operator. A conflict is an effect that nobody has
+//! asked for, and it stops the restore unless the operator accepts it. Each *kind* of conflict has
+//! its *cases* (players, seasons or rules), and advice on how to go on.
 //!
-//! - A seal is no conflict if all its ranks and scores stay the same.
-//! - For a copy in the same cluster, only a hidden, banned or erased player is a conflict.
-//! - An undo of an earlier mistake may report the conflicts of a forced undo again, because it
-//!   replays the log without both mistakes.
-//! - On a full board with a `capacity`, an undo usually needs `--force`, because each player who
-//!   returns pushes the last one out.
+//! The *mistake* is the log entries that an undo leaves out. A *seal* makes a season's ranks final.
 //!
 //! | a restore would | for example |
 //! |---|---|
@@ -16,6 +13,14 @@
 //! | change a rule that the mistake did not | the game has created the deleted board again, with other rules |
 //! | cost a score that is no part of the mistake | the restored bounds refuse it |
 //! | repeat a decision on another basis | support has corrected a score that had the mistake in it |
+//!
+//! - A seal is no conflict if all its ranks and scores stay the same.
+//! - A copy under another name in the same cluster takes nothing from its original. So only a
+//!   hidden, banned or erased player whom it would reveal is a conflict.
+//! - An undo may report the conflicts that a forced undo has already accepted. That happens if its
+//!   mistake is the older one, because it then replays the log without both mistakes.
+//! - On a full board with a `capacity`, an undo usually needs `--force`, because each player who
+//!   returns pushes the last one out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,6 +30,7 @@ use leaderboard_app_state::text::{list_some, quote_if_needed as quote};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
+    /// A conflict that the state machine's own code for restores finds.
     Harm(Harm),
     /// A player who is no part of the mistake loses a score.
     Loss,
@@ -115,7 +121,8 @@ impl Conflicts {
         self.0.entry(kind).or_default().push(case());
     }
 
-    /// Adds what the state machine has found, perhaps at an entry.
+    /// Adds the conflicts that the state machine has found. `entry` is the index of the log entry
+    /// that has caused them, if a single one has.
     pub(super) fn add_all(
         &mut self,
         found: impl IntoIterator<Item = Conflict>,
@@ -157,7 +164,7 @@ impl Conflicts {
         new
     }
 
-    /// Takes the later cases of each kind that it has.
+    /// Replaces the cases of each kind that `later` has. The other kinds stay.
     pub(super) fn update(&mut self, later: Self) {
         self.0.extend(later.0);
     }
@@ -166,7 +173,7 @@ impl Conflicts {
         self.0.keys().copied()
     }
 
-    /// A line for each kind with its first cases, without the way on.
+    /// A line for each kind with its first few cases, without the advice.
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(kind, cases)| {
             let (problem, _) = kind.words();

@@ -1,15 +1,21 @@
-//! Whether a source lacks an erasure. The state keeps no erased id, so only the log could tell whom
-//! a restore must leave out.
+//! Whether a restore may bring back a person whom the cluster has erased.
 //!
-//! So any erasure in the part that the source lacks is a conflict. So is the upgrade from release
-//! 0.1.7, which may hide one.
+//! The state keeps no id of an erased person, so only the log tells whom a restore must leave out.
+//! The state has only a *mark*: the last entry that may have erased somebody. If that entry lies in
+//! a part of the log that the *source* (the archive or backup) lacks, that is a conflict.
+//!
+//! Release 0.1.7 kept no mark. So the upgrade from it counts as an erasure, and a state from before
+//! the upgrade has `None` as its mark: it cannot tell.
 
 use leaderboard_app_state::erasure_mark::ErasureMark;
 use leaderboard_app_state::leaderboard::Leaderboard;
 
 use super::conflicts::{Conflicts, Kind};
 
-/// Compares the last state of the source, and the entry before its first gap, with the cluster.
+/// Returns a conflict if the source may lack an erasure.
+///
+/// `source` is the last state that the source leads to. `first_gap_after` is the last index before
+/// the first gap in its log, if it has a gap. `is_own` tells whether the source is of `cluster`.
 pub(super) fn check(
     source: &Leaderboard,
     first_gap_after: Option<u64>,
@@ -17,6 +23,7 @@ pub(super) fn check(
     is_own: bool,
 ) -> Conflicts {
     if let Some(known_through) = first_gap_after {
+        // The cluster's own source may also have a gap after its last state, up to the present.
         let state_after_gaps = if is_own { cluster } else { source };
         match state_after_gaps.erasure_mark() {
             Some(mark) if mark.index.0 <= known_through => {}
@@ -26,6 +33,9 @@ pub(super) fn check(
     if is_own {
         return Conflicts::default();
     }
+
+    // The source is not known to be of this cluster. It is safe if the cluster has never erased
+    // anybody, which the default mark means, or if the source has the cluster's last erasure.
     match cluster.erasure_mark() {
         Some(mark) if mark == ErasureMark::default() || Some(mark) == source.erasure_mark() => {
             Conflicts::default()

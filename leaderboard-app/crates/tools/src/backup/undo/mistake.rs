@@ -1,4 +1,10 @@
-//! What the entries of an undo name. The board may differ in that, and needs a reason for all else.
+//! What the *mistake* of an undo has changed. The mistake is the log entries that the undo leaves
+//! out. The restored board may differ from the live one in the players and rules that the mistake
+//! *names*, and may rank the rows that only the mistake has hidden.
+//!
+//! An action has *counted* if it took effect in the cluster. A row can be hidden in three ways: by
+//! a ban of its player, by a hiding of its player, or by a hiding of that one score. A *pardon* is
+//! the undoing of these. A *seal* makes the ranks of an ended season final.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::num::NonZeroU64;
@@ -12,26 +18,31 @@ use raft_grpc::{LogIndex, Timestamp};
 use serde_json::{Map, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Each of a pair changes with the other.
+/// Pairs of rules that change together. A mistake that has changed one rule of a pair names both.
 const TWIN_RULES: [[&str; 2]; 2] =
     [["season", "season_until_ms"], ["time_zone", "utc_offset_minutes"]];
 
 /// The bans and hidings of one player that are undone.
 #[derive(Clone, Debug, Default)]
 struct Pardon {
+    /// The rows for which a ban is undone.
     ban: Reach,
+    /// The rows for which a hiding of the player is undone.
     player: Reach,
-    /// When the scores were hidden.
+    /// The undone hidings of single scores, each known by its time.
     scores: Vec<Timestamp>,
 }
 
 /// The rows that a ban or a hiding of a player has hidden only by mistake.
 #[derive(Clone, Copy, Debug, Default)]
 enum Reach {
+    /// The mistake has no such ban or hiding.
     #[default]
     None,
-    /// Another one, which stays, came with this entry. It could not reach what was sealed by then.
+    /// The entry with this index has banned or hidden the player again, and is not undone. It could
+    /// not change the seasons that were sealed by then, so the pardon still covers their rows.
     SealedBy(LogIndex),
+    /// All rows of the player.
     All,
 }
 
@@ -42,6 +53,7 @@ impl Reach {
         }
     }
 
+    /// Whether this includes a row whose season was sealed at this index. `None` means not sealed.
     fn covers(self, sealed_at: Option<LogIndex>) -> bool {
         match self {
             Self::None => false,
@@ -53,19 +65,24 @@ impl Reach {
 
 #[derive(Debug, Default)]
 pub(super) struct Mistake {
+    /// How many scores have counted in the mistake.
     pub(super) scores: u64,
+    /// How many of its entries have counted.
     pub(super) entries: u64,
-    /// By their hashes, because an import can have millions.
+    /// The players whom it names. Only their hashes are kept, because an import can have millions.
     players: HashSet<u64>,
     pardons: BTreeMap<String, Pardon>,
     rules: BTreeSet<String>,
-    /// The imports whose further parts are undone too, each with the offset that comes next.
+    /// The imports that are being undone, by their ids. An import has many entries, its *parts*.
+    /// The value is the offset that the next part should have: the number of scores before it.
     imports: BTreeMap<NonZeroU64, u64>,
+    /// Whether any of the entries has overwritten scores, instead of submitting them.
     has_overwrite: bool,
 }
 
 impl Mistake {
-    /// Adds an action that has counted, with so many scores, and has left the board so.
+    /// Adds an action that has counted. `scores` is how many of its scores have counted, and
+    /// `board` is the live board right after the action.
     pub(super) fn add(&mut self, action: &Action<'_>, scores: u64, board: Option<Board<'_>>) {
         self.entries += 1;
         self.scores += scores;
@@ -73,11 +90,13 @@ impl Mistake {
         let submitted = action.scores();
         let players = submitted.iter().map(|it| it.player).chain(action.player());
         self.players.extend(players.map(|it| xxh3_64(it.as_bytes())));
+
         let Some(player) = action.player() else { return };
         match action {
             Action::Ban { .. } => self.pardon(player).ban = Reach::All,
             Action::HidePlayer { .. } => self.pardon(player).player = Reach::All,
             Action::HideScores { .. } => {
+                // The action has just been applied, so the player's latest hiding is its own.
                 let rows = board
                     .into_iter()
                     .flat_map(Board::rankings)
@@ -89,7 +108,8 @@ impl Mistake {
         }
     }
 
-    /// Takes an action that has counted, and stays. The pardon of an earlier one does not cover it.
+    /// Notes an action that has counted and is not undone. If it bans or hides a pardoned player
+    /// again, it limits the pardon to the seasons that are sealed already.
     pub(super) fn end_pardon(&mut self, action: &Action<'_>, index: LogIndex) {
         let Some(pardon) = action.player().and_then(|it| self.pardons.get_mut(it)) else { return };
         match action {
@@ -103,7 +123,8 @@ impl Mistake {
         self.pardons.entry(player.to_owned()).or_default()
     }
 
-    /// Adds the players whose rows a restore has brought or changed.
+    /// Adds the players whose rows a mistaken restore has brought or changed. `without` is the
+    /// board without that restore, and `with` the board with it.
     pub(super) fn add_restore(&mut self, without: Board<'_>, with: Board<'_>) {
         for (season, scores) in with.rankings() {
             let scores_without = without.counterpart(season);
@@ -127,7 +148,7 @@ impl Mistake {
         if self.players.remove(&xxh3_64(player.as_bytes())) {
             self.players.insert(xxh3_64(to.as_bytes()));
         }
-        // A ban may stay with the old id.
+        // The pardon is copied and not moved, because a ban may stay with the old id.
         if let Some(pardon) = self.pardons.get(player) {
             self.pardons.insert(to.to_owned(), pardon.clone());
         }
@@ -141,7 +162,7 @@ impl Mistake {
         self.rules.contains(rule)
     }
 
-    /// Whether all that hides this row is undone.
+    /// Whether the row is hidden, and only by bans and hidings that are undone.
     pub(super) fn pardons(&self, season: Option<Season<'_>>, row: &Row<'_>) -> bool {
         let Some(pardon) = self.pardons.get(row.player) else { return false };
         let sealed_at = season.and_then(Season::seal).map(|seal| seal.index);
@@ -153,13 +174,15 @@ impl Mistake {
         by.any() && !ban_stays && !player_stays_hidden && !score_stays_hidden
     }
 
-    /// Whether it is an import that has submitted its rows. A file that has overwritten scores must not
-    /// be added afterwards, and can simply overwrite them again.
+    /// Whether the mistake has an import whose file the operator could add again after the undo.
+    /// A file that has overwritten scores must not be added. It can simply overwrite them again.
     pub(super) fn has_import(&self) -> bool {
         !self.imports.is_empty() && !self.has_overwrite
     }
 
-    /// A player whose ban or hiding is undone but holds for the cluster, and the command that lifts it.
+    /// Finds a player whose ban or hiding is undone, but still holds in the cluster. Returns the
+    /// player and the command that lifts it. `first` is the state with the mistake, and `second`
+    /// the state without it.
     pub(super) fn unlifted(
         &self,
         first: &Leaderboard,
@@ -168,6 +191,7 @@ impl Mistake {
         for player in self.pardons.keys() {
             let keeps_scores =
                 |state: &Leaderboard| state.ban_of(player).map(|ban| ban.keeps_scores);
+            // Without the mistake, the player has no ban, or a ban of the other kind.
             if first.is_banned(player) && keeps_scores(first) != keeps_scores(second) {
                 return Some((player.as_str(), "leaderboard players unban"));
             }
@@ -178,8 +202,13 @@ impl Mistake {
         None
     }
 
-    /// Whether an entry with `counted` scores is a part of an import that is undone, and if so what is
-    /// wrong with that. An import goes whole: the offsets show missing parts even if the source lacks them.
+    /// Decides whether an entry is undone as a part of an import. An import is undone whole, so
+    /// once the operator has listed one part (`is_listed`), the later parts follow. `counted` is
+    /// the number of the entry's scores that have counted.
+    ///
+    /// Returns `None` if the entry is no such part. `Some(Err(_))` means that it is undone too, but
+    /// with a warning: the offsets do not show that exactly one whole import goes. They reveal a
+    /// missing part even if the backup lacks that part.
     pub(super) fn continue_import(
         &mut self,
         Provenance { import, import_offset, .. }: Provenance<'_>,
@@ -190,15 +219,19 @@ impl Mistake {
             return None;
         }
         let import = import?;
+
+        // `undone` is the offset up to which this import is undone.
         let undone_so_far = self.imports.remove(&import);
         let undone = match undone_so_far {
             // At offset 0, the same file is imported anew, which need not be a mistake.
             Some(undone) if import_offset != Some(0) => undone,
+            // The undo of an import begins with this entry.
             _ if is_listed => 0,
             _ => return None,
         };
         let offset = import_offset.unwrap_or(undone);
         self.imports.insert(import, offset.saturating_add(counted));
+
         Some(if offset > undone {
             let missed = pluralize(offset - undone, "score");
             Err(format!("is of an import that began earlier, and {missed} of it would stay"))

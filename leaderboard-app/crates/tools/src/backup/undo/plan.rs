@@ -1,7 +1,14 @@
-//! The plan of a restore: both runs of the log up to the cluster's present, and what follows from them.
+//! The plan of a restore: the restored board, and its conflicts with the cluster as it is now.
 //!
-//! If the source does not lead up to the cluster's log, the command downloads the cluster's state to
-//! compare with.
+//! `Runs` runs the log twice. The *first run* applies all entries, and the *second run*, in
+//! `Rebuild`, makes the restored board. The entries come from the *source*, which is an archive or
+//! another backup, and then from the log that the nodes still keep. So the first run usually ends
+//! in the cluster's present state.
+//!
+//! It cannot get there if the source is not the cluster's *own*, or if a *gap* lies between the end
+//! of the source and the nodes' log. Then the command downloads the cluster's state to compare
+//! with. The *live* board is the cluster's board that the restore would replace. A *seal* makes the
+//! ranks of a season final.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,39 +31,46 @@ use crate::backup::archive::replay::{Observer as _, Replay};
 use crate::backup::archive::source::Source;
 use crate::exit::Failure;
 
-/// A long replay leaves the command behind the log that the nodes keep, so it looks at the archive again.
+/// During a long replay, the nodes may drop the entries that come next. A running backup has added
+/// them to the archive by then, so the command reads the archive again, up to this many times.
 const ARCHIVE_READS_MAX: usize = 3;
 
+/// As the last index to apply, it means all entries that there are.
 const END_OF_LOG: u64 = u64::MAX;
 
-/// A backup that runs has the latest changes after this time.
+/// The time after which a running backup has a change in its archive.
 pub(super) const LAG: Duration = Duration::from_secs(1);
 
-/// The first pass finds the undos after the mistake, and the second those that they reach back to.
-/// One more is for an undo that ends meanwhile.
+/// A pass over the log must be repeated if it meets an earlier undo that it did not know. The first
+/// pass finds the undos after the mistake. The second starts early enough for those, and finds the
+/// undos in that earlier part. The third can succeed, and one more is for an undo that ends
+/// meanwhile.
 const PASSES_MAX: usize = 4;
 
-/// In base64, the record of an undo must fit into the body of a request. Unit tests have short logs.
+/// The *record* of an undo lists the entries that it leaves out. In base64, it must fit into the
+/// body of a request. Unit tests have short logs, so they need a lower limit to reach it.
 const RECORD_BYTES_MAX: usize = if cfg!(test) { 256 } else { 700 << 10 };
 
-/// What only the log tells. The cluster's state has the bans and the players who are hidden everywhere.
+/// The changes that are lost with a part of the log. Bans and players who are hidden on all boards
+/// are not among them, because the cluster's state has those.
 const ONLY_IN_LOG: &str = "scores, corrections, removals, new ids (and their bans), hidden scores, rules, ends of seasons and seals";
 
-/// The cluster that gets the board, and the source.
+/// The surroundings of a restore: the source, and the cluster that gets the board.
 pub(super) trait Site {
-    /// Opens the source, as it is after this time.
+    /// Waits for the time `after`, and then opens the source.
     async fn source(&mut self, after: Duration) -> Result<Source, Failure>;
 
     /// Whether the source is of this cluster.
     fn is_own(&self) -> bool;
 
-    /// The entries of its own cluster after this one or, if the nodes lack them, a batch that begins later.
+    /// Reads the cluster's next entries after `after`. If the nodes have dropped them, the batch
+    /// begins later. The source must be of this cluster.
     async fn read_log(&mut self, after: EntryId) -> Result<LogBatch, Failure>;
 
     /// The state of the cluster, with its last entry and the time.
     async fn download(&mut self) -> Result<(Leaderboard, EntryId), Failure>;
 
-    /// Returns the index of the step.
+    /// Commits one step of the restore, and returns the index of its entry.
     async fn step(&mut self, step: RestoreStep<'_>) -> Result<u64, StepError>;
 }
 
@@ -70,10 +84,12 @@ pub(super) enum StepError {
 
 /// What the operator asks for.
 pub(super) struct RestoreRequest {
+    /// The name of the board in the source.
     pub(super) board: BoardId,
     /// The name of the restored board.
     pub(super) name: BoardId,
     pub(super) goal: Goal,
+    /// Whether the restore may bring back people whom the cluster has erased.
     pub(super) accepts_erased: bool,
 }
 
@@ -85,11 +101,13 @@ pub(super) struct RestorePlan<'a> {
     /// These need `--force`.
     pub(super) conflicts: Conflicts,
     pub(super) notes: Vec<String>,
-    /// Whether the scores of the cluster must go on counting for the restored board.
+    /// Whether the scores that the cluster takes during the upload count on the restored board too.
     pub(super) merges: bool,
+    /// The record of an undo, which goes to the log so that later undos keep this one in force.
     pub(super) record: Option<Vec<u8>>,
-    /// As in "is restored …".
+    /// The words that complete "BOARD is restored …".
     pub(super) summary: String,
+    /// Whether an import is undone whose file could be added again.
     pub(super) has_import: bool,
 }
 
@@ -122,7 +140,7 @@ pub(super) struct Runs<'a> {
     rebuild: Rebuild,
     downloaded: Option<(Leaderboard, EntryId)>,
     is_own: bool,
-    /// No entry has come between the last one and this time.
+    /// The latest time for which the first run's state is known to be current.
     now_ms: u64,
 }
 
@@ -153,6 +171,7 @@ impl<'a> Runs<'a> {
         mut source: Source,
     ) -> Result<(), Failure> {
         for _ in 0..PASSES_MAX {
+            // Run through the source, and then through the log of the nodes.
             let mut gap_end = None;
             let reads_max = if source.is_archive() { ARCHIVE_READS_MAX } else { 1 };
             for read in 0..reads_max {
@@ -165,6 +184,8 @@ impl<'a> Runs<'a> {
                     break;
                 }
             }
+
+            // A pass is outdated if it has met an earlier undo, whose mistake it has not left out.
             if self.rebuild.is_outdated {
                 let RestoreRequest { board, goal, .. } = self.request;
                 let undos = std::mem::take(&mut self.rebuild.undos);
@@ -172,6 +193,7 @@ impl<'a> Runs<'a> {
                 (self.rebuild, self.first) = Rebuild::begin(&source, board, goal, undos)?;
                 continue;
             }
+
             if let Some(gap_end) = gap_end {
                 self.rebuild.gap(self.first.last, gap_end)?;
             }
@@ -185,26 +207,29 @@ impl<'a> Runs<'a> {
         Err(failure("other undos of this board end all the time: try again after them".to_owned()))
     }
 
-    /// Goes on to the first step of the restore, from which the nodes continue. Returns false if it must
-    /// look at the source again for that.
+    /// Follows the cluster's log through the entry `begin`, the first step of the restore. The
+    /// nodes apply all later entries to the restored board. Returns false if a gap or an unknown
+    /// undo is in the way, so that the caller must `update` and begin again.
     pub(super) async fn reach(
         &mut self,
         site: &mut impl Site,
         begin: u64,
     ) -> Result<bool, Failure> {
         if self.downloaded.is_some() {
-            return Ok(true);
+            return Ok(true); // The first run does not lead to the cluster's log.
         }
         let gap_end = self.read_log(site, begin).await?;
         Ok(gap_end.is_none() && !self.rebuild.is_outdated)
     }
 
-    /// The conflicts right before the last step of a restore, if the log leads there.
+    /// The conflicts right before the entry `finish`, the last step of a restore. Returns `None` if
+    /// the runs cannot get there, for whatever reason.
     pub(super) async fn conflicts_at(
         &mut self,
         site: &mut impl Site,
         finish: u64,
     ) -> Option<Conflicts> {
+        // The uploaded board could take over only the live seals up to here.
         self.rebuild.keeps_seals_through = self.first.last.index;
         if self.downloaded.is_some() {
             return None;
@@ -213,7 +238,8 @@ impl<'a> Runs<'a> {
         if !is_reached {
             return None;
         }
-        // A seal may have become due since the entry before.
+        // The plan needs the time of the last step itself, because a seal may have become due since
+        // the entry before it.
         let batch = site.read_log(self.first.last).await.ok()?;
         let &(finish_entry, _) = batch.entries.first()?;
         self.now_ms = finish_entry.time_ms;
@@ -221,12 +247,13 @@ impl<'a> Runs<'a> {
         Some(self.plan().ok()?.conflicts)
     }
 
-    /// Whether a restore of the same board has begun after this one.
+    /// Whether another restore of the same board has begun after the entry `begin`.
     pub(super) fn has_successor(&self, begin: u64) -> bool {
         self.is_same_board() && self.rebuild.last_begin > begin
     }
 
-    /// Follows the log of the cluster up to an index, or to its end. Returns the end of a gap that prevents that.
+    /// Follows the log of the cluster through an index, or through `END_OF_LOG`. Returns `None` if
+    /// it got there. If the nodes lack the next entries, it returns the end of that gap.
     async fn read_log(
         &mut self,
         site: &mut impl Site,
@@ -244,6 +271,7 @@ impl<'a> Runs<'a> {
             if self.first.last.index >= through {
                 return Ok(None);
             }
+            // A batch has `complete_at_ms` only if no entry had followed it by that time.
             if through == END_OF_LOG
                 && let Some(now_ms) = batch.complete_at_ms
             {
@@ -257,10 +285,12 @@ impl<'a> Runs<'a> {
         &self.request.name
     }
 
+    /// Whether the board returns to its own cluster, under its own name.
     fn is_same_board(&self) -> bool {
         self.is_own && self.request.name == self.request.board
     }
 
+    /// Refuses an undo in place if the log has a gap, because it would lose the scores of the gap.
     fn check_gaps(&self) -> Result<(), Failure> {
         match (self.rebuild.gaps.first(), &self.request.goal) {
             (Some(gap), Goal::Undo(_)) if self.is_same_board() => Err(failure(format!(
@@ -270,6 +300,7 @@ impl<'a> Runs<'a> {
         }
     }
 
+    /// Notes for the operator on the changes that the restored board may lack.
     fn unknown_changes(&self) -> impl Iterator<Item = String> {
         let gaps = self.rebuild.gaps.iter().map(|gap| format!("{gap}, so the board lacks its"));
         let end = (!self.is_own).then(|| "This source does not know of later".to_owned());
@@ -282,7 +313,7 @@ impl<'a> Runs<'a> {
         if self.request.accepts_erased { notes.extend(found.lines()) } else { to.update(found) }
     }
 
-    /// The record for the log, if the cluster takes one.
+    /// The record of the undo, unless the cluster's version of commands is too old for records.
     fn record(&self) -> Result<Option<Vec<u8>>, Failure> {
         match self.rebuild.record() {
             _ if !self.first.state.command_version().records_undos_and_bans() => Ok(None),
@@ -293,28 +324,35 @@ impl<'a> Runs<'a> {
         }
     }
 
+    /// What a restore would do at the point that the runs have reached.
     pub(super) fn plan(&self) -> Result<RestorePlan<'_>, Failure> {
         let Self { first, rebuild, .. } = self;
         let RestoreRequest { board, name, goal, .. } = self.request;
+
+        // `at` is the present of the first run, and `now` that of the cluster. They differ only if
+        // the cluster's state was downloaded.
         let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
         let (cluster, now) = match &self.downloaded {
             Some((state, last)) => (state, *last),
             None => (&first.state, at),
         };
+        // The restored board gets the cluster's bans and hidden players, and its seasons follow the
+        // cluster's time.
         let mut restored = rebuild.settle(first, at)?;
         if self.downloaded.is_some() {
             restored.move_to(cluster, now);
         }
         restored.advance(cluster, now);
 
-        // First with the board as the log has left it. That is the live one, unless this makes a copy,
-        // or the log is another or has a gap at its end.
+        // The first comparison is with the `original`: the board as the first run has it. That is
+        // the live board (`is_live`), unless the state was downloaded or the name is another.
         let is_live = self.downloaded.is_none() && name == board;
         let mut conflicts = rebuild.conflicts.clone();
         let mut seals = rebuild.seals.clone();
         let original = first.state.board_at(board, at);
         let live = cluster.board_at(name, now);
         let live_board = live.as_ref().map(Settled::board);
+        // The rows that the restored board ranks, although they were hidden.
         let mut shown = BTreeSet::from_iter(
             rebuild.still_shown(restored.board(), original.as_ref().map(Settled::board)),
         );
@@ -324,6 +362,7 @@ impl<'a> Runs<'a> {
             shown.extend(rebuild.shown_rows(&restored, &first.state, original));
         }
         conflicts.add_all(shown, None);
+        // The seals are checked against the live ones, and against those noted along the log.
         let same_board = if self.is_same_board() { live_board } else { None };
         if let Some(live) = same_board {
             seals.note(live);
@@ -331,12 +370,16 @@ impl<'a> Runs<'a> {
         }
         restored.check_seals(&seals, same_board);
         conflicts.add_all(restored.take_conflicts(), None);
-        // A copy takes nothing away from its original, but anybody can read it.
+
+        // A copy under another name takes nothing away from its original, but anybody can read it.
+        // So only what it would reveal is a conflict, and the rest becomes notes.
         let is_copy = self.is_own && name != board;
         let reveals = |kind| matches!(kind, Kind::Harm(Harm::Shown) | Kind::Uncorrected);
         let is_only_note = |kind| is_copy && !reveals(kind);
         let mut notes = Vec::from_iter(conflicts.split_off(is_only_note).lines());
 
+        // The second comparison is with the board that is replaced, in all that the first
+        // comparison has not covered.
         if let Some(live) = live_board {
             if !self.is_same_board() {
                 self.check_seals_of_other_board(&mut restored, live, &mut conflicts);
@@ -368,6 +411,8 @@ impl<'a> Runs<'a> {
         })
     }
 
+    /// Finds the conflicts of seals if the restored board replaces a board that is not its own
+    /// later state.
     fn check_seals_of_other_board(
         &self,
         restored: &mut Settled<'_>,

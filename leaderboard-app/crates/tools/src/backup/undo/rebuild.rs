@@ -1,11 +1,14 @@
 //! Makes the board that a restore uploads, by running the log twice, side by side.
 //!
-//! The *first run* is a [`Replay`] of all entries, so it has the cluster's state and the *live* board. The
-//! *second run* is a [`Rerun`]: a copy of that board from before the mistake, which gets the later
-//! entries without the mistake. [`Rebuild`] watches the first run, and feeds the second.
+//! The *mistake* is the entries that the operator wants undone. The *first run* is a [`Replay`] of
+//! all entries, so it has the cluster's state and the *live* board. The *second run* is a
+//! [`Rerun`]: a copy of that board from before the mistake, which gets the later entries without
+//! the mistake. [`Rebuild`] watches the first run, and feeds the second.
 //!
-//! An earlier undo must stay in force, so its mistake is left out too. Only the log tells of such undos:
-//! a pass that meets a new one is outdated, and the caller begins another, which may start earlier.
+//! An earlier undo must stay in force, so the second run leaves out its mistake too. Such an undo
+//! is known only from its last log entry, which comes after the entries that it has left out. So a
+//! *pass* over the log that meets an unknown undo is *outdated*. The caller then begins another
+//! pass, which knows that undo and may start earlier.
 //!
 //! | module | job |
 //! |---|---|
@@ -46,13 +49,13 @@ use crate::exit::{FAILED, Failure};
 pub(super) enum Goal {
     /// As it is, or was at its last deletion.
     Last,
-    /// As it was. With `--before INDEX`, that entry is the mistake.
+    /// As it was at a moment of the past. With `--before INDEX`, `mistake` is that index.
     At { point: Point, mistake: Option<u64> },
     /// As it would be without these entries.
     Undo(Selection),
 }
 
-/// The undos of the board that the log has, by the indexes of their last steps.
+/// The earlier undos of the board, each by the index of the entry that has finished it.
 pub(super) type Undos = BTreeMap<u64, EarlierUndo>;
 
 pub(super) struct EarlierUndo {
@@ -74,57 +77,66 @@ pub(super) struct Rebuild {
     second: Option<Rerun>,
     /// The moment of the restored board, unless the goal is an undo.
     forked_at: EntryId,
-    /// Whether it has left out anything with an effect. Until then, both runs are the same.
+    /// Whether the second run has left out an entry with an effect. Until then, the runs are equal.
     has_diverged: bool,
 
     // The entries to leave out.
-    /// Those that the operator has named, with the further parts of those imports.
+    /// The entries that the operator has named. If one belongs to an import, the later entries of
+    /// that import are added as the pass meets them.
     named: Selection,
-    /// Those that earlier undos have left out.
+    /// The entries that earlier undos have left out.
     inherited: Selection,
     pub(super) undos: Undos,
-    /// Whether it has met an undo that it did not know at its start, and so has not left out enough.
+    /// Whether the pass has met an undo that it did not know at its start. If so, it has left out
+    /// too little.
     pub(super) is_outdated: bool,
     /// The players and rules that the named entries have changed.
     pub(super) mistake: Mistake,
-    /// The decisions that this undo or an earlier one leaves out.
+    /// What this undo or an earlier one leaves out, apart from submitted scores. It tells which
+    /// bans and hidings are undone, and so which hidden rows may be ranked again.
     undone: Mistake,
     /// The named entries that have not turned out to be changes of the board.
     unmatched: BTreeSet<u64>,
     /// Whether any of the named entries has had an effect.
     names_change: bool,
-    /// How many changes within the ranges are no scores, and stay.
+    /// How many changes lie in the named ranges but stay, because a range takes only scores.
     spared: u64,
 
     // What the comparison at the end needs.
     /// The live board's seals so far. A seal makes the ranks of a season final.
     pub(super) seals: Seals,
-    /// The last entry whose seals the command can keep. During the upload, the nodes make new ones.
+    /// If a season has the same ranks on both boards, the restored board takes over the live seal,
+    /// but only a seal made up to this index. The limit is `u64::MAX` until the upload: for the
+    /// seasons that are sealed during it, the nodes make new seals.
     pub(super) keeps_seals_through: u64,
     pub(super) conflicts: Conflicts,
     /// The rows that the first run has hidden while the second ranked them.
     shown: Shown,
-    /// The players who were unhidden since a moment of the past, or a score of whom was.
+    /// The players who were unhidden, or had a score unhidden, since the second run began.
     unhidden: BTreeSet<String>,
-    /// Those who were removed from the board since then.
+    /// The players whom a board of the past has lost, because they were removed later.
     removed: Vec<String>,
 
-    // What has happened to the live board as a whole.
-    /// A deletion or a restore that no second run gets past.
+    /// The first entry after the mistake that has deleted or restored the board, and is not undone.
+    /// It makes the undo fail, because the board with the mistake is gone.
     obstacle: Option<EntryId>,
+    /// For `Goal::Last`, the entry that has deleted the wanted board.
     deleted_at: Option<EntryId>,
-    /// The first step of the latest restore of the board.
+    /// The index of the entry that has begun the latest restore of the board, or 0 if none has.
     pub(super) last_begin: u64,
 
-    // The parts of the log that the source lacks.
+    // The gaps: the parts of the log that the backup lacks.
+    /// A description of each gap, for the operator.
     pub(super) gaps: Vec<String>,
-    /// The last entry before the first of them.
+    /// The last entry before the first gap.
     pub(super) gap_after: Option<u64>,
+    /// The index at which the latest gap ends, or at which the pass began.
     last_gap_end: u64,
     /// Whether the second run has yet to learn the bans and hidings of the last gap.
     is_behind_gap: bool,
 
     // What `Observer::before` leaves for `Observer::applied`.
+    /// The live board's rules before the current entry, if that entry may change them.
     rules_before: Option<Map<String, Value>>,
     interim: Option<InterimComparison>,
 }
@@ -134,7 +146,8 @@ pub(super) fn failure(message: String) -> Failure {
 }
 
 impl Rebuild {
-    /// With the `undos` of an earlier pass, it begins early enough to keep them.
+    /// Begins a pass, and returns it with its first run. `undos` are those that earlier passes have
+    /// found. The pass starts early enough to leave out their mistakes too.
     pub(super) fn begin(
         source: &Source,
         id: &BoardId,
@@ -146,6 +159,7 @@ impl Rebuild {
             Goal::Last | Goal::At { .. } => Selection::default(),
         };
         let PassScope { inherited, start, extended_by } = PassScope::of(&named, &undos);
+        // There is a `start` only if the goal is an undo.
         let replay = match (goal, start) {
             // The mistake may be newer than the source. The cluster's log then has the rest.
             (_, Some(start)) => Replay::at(source, start.min(source.last_index()?))
@@ -198,8 +212,10 @@ impl Rebuild {
         Ok((rebuild, replay))
     }
 
-    /// Begins the second run from the live board, and forgets what was found about an earlier board.
+    /// Begins the second run from the live board, and forgets what was found about any earlier
+    /// board of that name.
     fn fork(&mut self, first: &Leaderboard) {
+        // A board of the past gets no later scores.
         let merges = !matches!(self.goal, Goal::At { .. });
         self.second = Some(Rerun::fork(first, &self.id, merges));
         self.seals = Seals::default();
@@ -220,7 +236,7 @@ struct PassScope {
     inherited: Selection,
     /// The entry before the first one that is left out. `None` if the operator has named none.
     start: Option<u64>,
-    /// The earlier undo that has moved the start back that far.
+    /// The index of the earlier undo that has moved the start back that far, if any has.
     extended_by: Option<u64>,
 }
 
@@ -229,7 +245,7 @@ impl PassScope {
         let mut inherited = Selection::default();
         let mut start = named.first().map(|first| first - 1);
         let mut extended_by = None;
-        // The latest first, because an undo can itself be undone.
+        // The latest undo comes first, because it may have undone an earlier undo.
         for (&index, undo) in undos.iter().rev() {
             // The board at the start has the result of such an undo already.
             let is_before_start = start.is_some_and(|start| index <= start);
@@ -238,6 +254,7 @@ impl PassScope {
                 continue;
             }
             inherited.extend(undo.named.items());
+            // The second run must begin before the mistake of this undo too.
             if start.is_some_and(|start| undo.start < start) {
                 start = Some(undo.start);
                 extended_by = Some(index);
@@ -251,6 +268,7 @@ const fn is_submission(action: &Action<'_>) -> bool {
     matches!(action, Action::Vote { .. } | Action::Submit { .. })
 }
 
+/// Explains a failure to go back to the start, if an earlier `undo` has moved the start there.
 fn explain_early_start(mut failure: Failure, undo: Option<u64>) -> Failure {
     if let Some(undo) = undo {
         failure.message += &format!(

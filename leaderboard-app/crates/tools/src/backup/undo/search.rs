@@ -1,4 +1,8 @@
-//! The search for the last moment at which a source has a board. It replays no entry twice.
+//! The search for the last moment at which a source, such as an archive, has a board.
+//!
+//! A source has *bases*, which are snapshots of the state, and *spans*, which are parts of the log
+//! without a gap. The search goes from the newest base to the oldest. From each base, it replays
+//! the log only up to the next base, so that it need not go through any part twice.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
@@ -12,7 +16,7 @@ use crate::backup::archive::replay::{Observer, Replay};
 use crate::backup::archive::source::Source;
 use crate::exit::Failure;
 
-/// Notes the last deletion of a board that has counted.
+/// Notes the index of the last entry that has really deleted the board.
 struct Deletions<'a> {
     board: &'a BoardId,
     last: Option<u64>,
@@ -44,13 +48,17 @@ pub(super) fn last_state_with(source: &Source, board: &BoardId) -> Result<Replay
     for base in source.manifest.bases.iter().rev() {
         let span = source.manifest.span_with(base.index);
         let reach = span.map_or(base.index, |it| it.end.index);
+        // The replay from this base ends where its span ends, or at the next newer base.
         let end = next_base.map_or(reach, |next| reach.min(next));
-        // The next base lacks the board. If the log leads there, only a deletion can be the cause.
+
+        // The newer base is known to lack the board. If the log leads there without a deletion,
+        // this part lacks the board too.
         let leads_to_next_base = next_base == Some(end);
         next_base = Some(base.index);
         if leads_to_next_base && !has_deletion(source, board, base.index, end)? {
             continue;
         }
+
         let mut replay = Replay::at(source, base.index)?;
         let mut deletions = Deletions { board, last: None };
         if let Some(span) = span {
@@ -64,11 +72,14 @@ pub(super) fn last_state_with(source: &Source, board: &BoardId) -> Result<Replay
             return Replay::at(source, deletion - 1);
         }
     }
+
+    // A source without any base gets the error that says so.
     source.last_index()?;
     Err(source.failure(format!("it has no board {board}\n{}", source.describe())))
 }
 
-/// Whether an entry in this part of a span asks to delete the board. Reading is faster than a replay.
+/// Whether any entry after `after`, through `through`, asks to delete the board. It only decodes
+/// the entries, which is faster than a replay.
 fn has_deletion(
     source: &Source,
     board: &BoardId,

@@ -1,4 +1,5 @@
-//! The entries that an undo leaves out, as an operator names them.
+//! The log entries that an undo leaves out, as an operator names them: by indexes and ranges of
+//! indexes, in `--undo` or in the file of `--undo-file`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -11,10 +12,10 @@ use leaderboard_app_state::text::quote_if_needed;
 use crate::exit::{BAD_USAGE, Failure};
 use crate::output::text::truncate;
 
-/// Far more than the record of one undo can hold.
+/// An undo writes its indexes to the log, and can write far fewer than a file of this size has.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// One index, or a range with both ends.
+/// A range of indexes that includes both ends. If the ends are equal, it is a single index.
 pub(super) type Item = RangeInclusive<u64>;
 
 pub(super) fn parse_item(text: &str) -> Result<Item, &'static str> {
@@ -50,7 +51,7 @@ fn parse_items(bytes: &[u8]) -> Result<Vec<Item>, String> {
     let (text, ..) = encoding_rs::UTF_8.decode(bytes);
     let mut items = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        // So it may also be a JSON array.
+        // Brackets and quotes separate words too, so that the file may be a JSON array.
         let words = line.split(|it: char| it.is_whitespace() || ",[]\"".contains(it));
         for word in words.filter(|it| !it.is_empty()) {
             let shown = || quote_if_needed(&truncate(word, 40));
@@ -66,12 +67,16 @@ fn parse_items(bytes: &[u8]) -> Result<Vec<Item>, String> {
     }
 }
 
-/// A single index means its entry, whatever that is. A range means the board's scores in it: it
-/// must not take back what moderators have done in that time.
+/// The single indexes and the ranges of an undo.
+///
+/// A single index selects its entry, whatever that is. A range selects only the entries that submit
+/// scores to the board, because it must not take back what moderators have done in that time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
+    /// The single indexes.
     pub(super) entries: BTreeSet<u64>,
-    /// How often a file names each entry. A list of scores has the index of a batch once for each.
+    /// How often the file has each single index. An entry may be a batch of scores, and a list of
+    /// scores has its index once for each score. So the count tells how many of them were meant.
     mentions: BTreeMap<u64, u64>,
     /// The last index of each range, by its first. No two overlap.
     ranges: BTreeMap<u64, u64>,
@@ -86,7 +91,7 @@ impl Selection {
         self.entries.last().into_iter().chain(self.ranges.values().next_back()).max().copied()
     }
 
-    /// Adds the items of a file. They mean scores, so none stands for a whole import.
+    /// Adds the items of a file, and counts how often it has each single index.
     pub(super) fn add_file(&mut self, items: Vec<Item>) {
         for item in items.iter().filter(|it| it.start() == it.end()) {
             *self.mentions.entry(*item.start()).or_default() += 1;
@@ -103,7 +108,7 @@ impl Selection {
         nearest_range.is_some_and(|(_, last)| index <= *last)
     }
 
-    /// Whether it has this entry, which may be one with scores of the board.
+    /// Whether the entry is selected. `has_scores` tells whether it submits scores to the board.
     pub(super) fn has(&self, index: u64, has_scores: bool) -> bool {
         self.entries.contains(&index) || (has_scores && self.has_in_range(index))
     }
@@ -121,6 +126,7 @@ impl Extend<Item> for Selection {
                 self.entries.insert(first);
                 continue;
             }
+            // The new range absorbs each range that overlaps it.
             while let Some((&from, &to)) = self.ranges.range(..=last).next_back()
                 && first <= to
             {

@@ -1,5 +1,12 @@
-//! The rows that the first run has hidden while the second ranked them. **Such a row is a conflict
-//! unless somebody unhides it later.** The first run may lose it, so its end does not show them all.
+//! The *shown* rows of a restore: those that the live board has hidden while the restored board
+//! ranked them. **Such a row is a conflict unless somebody unhides it later.**
+//!
+//! The live board may lose a hidden row, for example by a deletion of the board. A comparison at
+//! the end of the log would miss that row, so the rows are collected here while the log is run.
+//!
+//! A ban or a hiding of a player holds for any row of that player. The hiding of a *score* belongs
+//! to one row, and is known here by its time. A later row may replace the hidden one, and to unhide
+//! the later row does not unhide the earlier score.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,19 +16,20 @@ use leaderboard_app_state::leaderboard::restore::conflict::Conflict;
 use leaderboard_app_state::log::command::Action;
 use raft_grpc::Timestamp;
 
-/// A player's rankings by their season (`None` is all time), each with the times at which the score
-/// was hidden. Unlike a ban, such a hiding belongs to one row, which another may have replaced.
+/// The rankings in which one player is shown, by the name of the season (`None` is all time). Each
+/// has the times of the hidings of scores that nobody has lifted.
 type Rankings = BTreeMap<Option<String>, BTreeSet<Timestamp>>;
 
 #[derive(Default)]
 pub(super) struct Shown {
     by_player: BTreeMap<String, Rankings>,
-    /// The hidden rows of the player whom the current entry may unhide, each with its score's hiding.
+    /// If the current entry may unhide a player: that player's hidden rows before the entry, by
+    /// season. The value is the time at which the score itself was hidden, if it was.
     hidden_before: BTreeMap<Option<String>, Option<Timestamp>>,
 }
 
 impl Shown {
-    /// `hidden_by` is `None` if a ban has removed the row.
+    /// Adds a shown row. `hidden_by` is what hides the live row, or `None` if a ban has removed it.
     pub(super) fn add(&mut self, conflict: Conflict, hidden_by: Option<&HiddenBy>) {
         if let Some(player) = conflict.player {
             let rankings = self.by_player.entry(player).or_default();
@@ -36,7 +44,7 @@ impl Shown {
         }
     }
 
-    /// Call this before the first run applies an entry.
+    /// Remembers the rows that an action may unhide. Call it before the live board gets the action.
     pub(super) fn before(&mut self, live: Option<Board<'_>>, action: &Action<'_>) {
         self.hidden_before.clear();
         let Some(live) = live else { return };
@@ -48,7 +56,7 @@ impl Shown {
         }
     }
 
-    /// Forgets the rows that this entry has unhidden.
+    /// Forgets the rows that the action has unhidden. Call it after the live board got the action.
     pub(super) fn after(&mut self, live: Option<Board<'_>>, action: &Action<'_>) {
         let Some(live) = live else { return };
         let Some(player) = unhidden_player(action) else { return };
@@ -58,7 +66,9 @@ impl Shown {
             let Some(hiding_before) = self.hidden_before.get(&name) else { continue };
             let Some(hidings) = rankings.get_mut(&name) else { continue };
             let Some(row) = scores.any_row_of(player) else { continue };
-            // Only this row's hiding is lifted, and not that of a row that it has replaced.
+
+            // The action has lifted the hiding of this row's score. The hidings of earlier rows,
+            // which this row has replaced, stay.
             if let Some(time) = hiding_before
                 && row.hidden_by.score.is_none()
             {

@@ -1,8 +1,14 @@
-//! The steps of a restore. **Each later change reaches the board once**: the command follows the log up
-//! to the entry that begins the restore, and from there on the nodes do.
+//! Uploads a restored board in *steps*, each of which is a log entry: `Begin`, the parts of the
+//! board, and `Finish`.
 //!
-//! The command cannot check for conflicts that arise during the upload with `--before`, `--at` or
-//! `--as`, or without the cluster's log. It warns in those cases.
+//! The cluster goes on taking changes meanwhile. **Each of them reaches the restored board once**:
+//! the command applies the log up to the `Begin` entry, and the nodes apply all later entries. A
+//! restore *merges* if those later entries include the scores for the board.
+//!
+//! A *conflict* is an effect that nobody has asked for, and needs `--force`. The nodes check only
+//! for some kinds, the *harms*. So after the upload, the command looks for the conflicts that arose
+//! during it. It cannot do so with `--before`, `--at` or `--as`, or without the cluster's log. It
+//! then warns, if the restore merges or the nodes were forced.
 
 use leaderboard_app_state::log::command::RestoreStep;
 use leaderboard_app_state::log::undo::UndoRecord;
@@ -28,14 +34,14 @@ pub(super) enum Ending {
 }
 
 pub(super) struct Restored {
-    /// That of the last step.
+    /// The index of the `Finish` entry.
     pub(super) index: u64,
     pub(super) has_replaced: bool,
     pub(super) summary: String,
     pub(super) has_import: bool,
     /// The conflicts that `--force` has accepted, of those that the first plan had.
     pub(super) accepted: Conflicts,
-    /// Those that have arisen since, which no dry run could show.
+    /// The conflicts that have arisen after the first plan, so that no dry run could show them.
     pub(super) late: Conflicts,
 }
 
@@ -47,7 +53,8 @@ pub(super) struct Consent {
 }
 
 impl Consent {
-    /// How a restore with this plan ends before it changes anything, if it does.
+    /// Decides whether a restore with this plan stops before it changes anything. Returns `None` if
+    /// it may go on.
     pub(super) fn ending(self, plan: &RestorePlan<'_>) -> Result<Option<Ending>, Failure> {
         if plan.replaces() && !self.replaces {
             return Err(failure(
@@ -64,8 +71,10 @@ impl Consent {
     }
 }
 
-/// Restores the board of these runs, which have reached the present. `review` sees the first plan that
-/// would change anything, and returns whether it has waited for a person.
+/// Restores the board that `runs` has made from the log, which it must have read up to the present.
+///
+/// `review` is called once, with the first plan that may go on. It returns whether it has waited
+/// for a person's answer.
 pub(super) async fn restore(
     runs: &mut Runs<'_>,
     site: &mut impl Site,
@@ -87,15 +96,18 @@ pub(super) async fn restore(
         };
         let replaces = plan.replaces();
         let merges = plan.merges;
-        // Forced nodes also accept what comes during the upload, so they are forced only if they would
-        // refuse: for a harm, or as they have before.
+        // With `forces`, the nodes also accept harms that arise during the upload and that nobody
+        // has seen. So it is set only if they would otherwise refuse: if the plan has a harm, or if
+        // they have ended an earlier attempt.
         let has_harm = plan.conflicts.kinds().any(|it| matches!(it, Kind::Harm(_)));
         let forces = consent.forces && (has_harm || attempts > 1);
         drop(plan);
         if has_waited {
+            // The cluster has moved on while the person was deciding.
             runs.update(site).await?;
             continue;
         }
+
         let begin = RestoreStep::Begin { replaces, merges, forces, reserved_bytes: None };
         let id = match site.step(begin).await {
             Ok(id) => id,
@@ -107,10 +119,12 @@ pub(super) async fn restore(
             }
             Err(StepError::Ended(why) | StepError::Failed(why)) => return Err(why),
         };
+
         let why = match upload(runs, site, Consent { replaces, ..consent }, LogIndex(id)).await {
             Ok(Ending::Restored(mut restored)) => {
-                // Also without `--force`, because the nodes refuse only harms. Only for a merge does
-                // the command apply the same later entries as they do.
+                // Conflicts may have arisen during the upload even without `--force`, because the
+                // nodes refuse only harms. The command can find them only for a merge, because only
+                // then does it apply the same later entries as the nodes.
                 let later =
                     if merges { runs.conflicts_at(site, restored.index).await } else { None };
                 match later {
@@ -128,6 +142,9 @@ pub(super) async fn restore(
             }
             Err(StepError::Ended(why)) => why,
         };
+
+        // This attempt has ended without an effect. Begin again, unless that would in turn end
+        // somebody else's restore of the board.
         runs.update(site).await.map_err(nothing_restored)?;
         if runs.has_successor(id) {
             let message = "another restore of this board has begun: see `leaderboard backup history` when it has ended";
@@ -138,7 +155,7 @@ pub(super) async fn restore(
     }
 }
 
-/// The steps after the first one.
+/// Sends the steps after `Begin`, whose index is the `id` of the restore.
 async fn upload(
     runs: &mut Runs<'_>,
     site: &mut impl Site,
@@ -156,7 +173,7 @@ async fn upload(
     let undo = record.as_deref().map(|it| UndoRecord::new(it).expect("it was just encoded"));
     let mut finished = site.step(RestoreStep::Finish { id, parts, undo }).await;
     if matches!(finished, Err(StepError::MemoryFull(..))) {
-        // The parts would keep their memory for minutes.
+        // Without a cancellation, the parts would occupy the nodes' memory for minutes.
         finished = cancel(site, id, finished).await;
     }
     match finished {
@@ -169,11 +186,16 @@ async fn upload(
     }
 }
 
+/// What `send_parts` has sent.
 enum Sent {
+    /// All `parts` are sent. `record` lists the entries that an undo leaves out, for `Finish`.
+    /// `restored` is the result if that step succeeds, and still lacks its index.
     All { parts: u64, record: Option<Vec<u8>>, restored: Restored },
+    /// The plan at the `Begin` entry stops the restore.
     Nothing(Ending),
 }
 
+/// Follows the log up to the `Begin` entry, plans again, and sends the board of that plan.
 async fn send_parts(
     runs: &mut Runs<'_>,
     site: &mut impl Site,
@@ -196,6 +218,7 @@ async fn send_parts(
         let restored = Restored { index: 0, has_replaced, summary, has_import, accepted, late };
         (parts, rows, record, restored)
     };
+
     let bar = progress::count_progress_bar("restoring", parts.len() as u64);
     for (number, bytes) in parts.iter().enumerate() {
         match site.step(RestoreStep::Part { id, number: number as u64, bytes }).await {
@@ -210,6 +233,7 @@ async fn send_parts(
     Ok(Sent::All { parts: parts.len() as u64, record, restored })
 }
 
+/// Cancels the restore, and passes `result` on.
 async fn cancel<T>(site: &mut impl Site, id: LogIndex, result: T) -> T {
     // If this fails, the nodes drop the parts after a while.
     let _ = site.step(RestoreStep::Cancel { id }).await;

@@ -1,5 +1,10 @@
-//! Comparisons of the two runs in the middle of the log. A deletion, a restore or a removal takes rows
-//! and seals from the live board, so the comparison at the end would miss their conflicts.
+//! Comparisons of the two runs in the middle of the log. The first run (`first`) applies all
+//! entries and has the *live* board. The second run lacks the mistakes, and makes the restored one.
+//!
+//! The two boards are compared at the end of the log, to find conflicts. But a deletion, a restore
+//! or a removal takes rows and seals (the final results of seasons) from the live board. Their
+//! conflicts must be found before that entry. A row is *shown* if the live board hides it and the
+//! second run ranks it, which is a conflict too.
 
 use leaderboard_app_state::board::Season;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -12,15 +17,15 @@ use super::Rebuild;
 use super::outcome::row_of;
 use crate::backup::undo::conflicts::Conflicts;
 
-/// The conflicts and seals that a rebuild has if the current entry counts.
+/// The conflicts and seals that replace those of the rebuild if the current entry takes effect.
 pub(super) struct InterimComparison {
     pub(super) conflicts: Conflicts,
     pub(super) seals: Seals,
 }
 
 impl Rebuild {
-    /// Compares the two runs before an entry that deletes or replaces the board. It works on copies,
-    /// because the entry may yet be refused.
+    /// Compares the two runs before an entry that deletes or replaces the board. It works on
+    /// copies, because the entry may yet be refused. Returns `None` if there is no live board.
     pub(super) fn compare_before(
         &self,
         first: &Leaderboard,
@@ -30,7 +35,8 @@ impl Rebuild {
         let mut seals = self.seals.clone();
         let live = first.board_at(&self.id, entry)?;
         seals.note(live.board());
-        // What an earlier undo has brought back is compared at the end.
+        // An inherited entry is one that an earlier undo has left out. That undo has brought back
+        // what the entry takes, so the comparison at the end covers it.
         if !self.inherited.entries.contains(&entry.index)
             && let Some(mut restored) = self.second.as_ref().and_then(|it| it.settle(first, entry))
         {
@@ -40,7 +46,8 @@ impl Rebuild {
         Some(InterimComparison { conflicts, seals })
     }
 
-    /// Notes the hidden rows that the second run ranks, before an entry by which the first may lose them.
+    /// Notes the shown rows, before an entry that may take them from the live board. `player` is
+    /// the only player whom the entry concerns, or `None` if it may concern all.
     pub(super) fn note_shown(&mut self, first: &Leaderboard, entry: EntryId, player: Option<&str>) {
         if self.inherited.entries.contains(&entry.index) {
             return; // What an earlier undo has brought back is compared at the end.
@@ -53,6 +60,7 @@ impl Rebuild {
         }
     }
 
+    /// Notes the shown rows of one player, unless all that hides them is undone.
     fn note_shown_rows_of(&mut self, first: &Leaderboard, player: &str) {
         let Some(live) = first.board(&self.id) else { return };
         let Some(second) = self.second.as_ref().and_then(Rerun::board) else { return };
@@ -68,7 +76,8 @@ impl Rebuild {
         }
     }
 
-    /// This also finds the banned players who have no row.
+    /// Notes the shown rows of all players. Unlike `note_shown_rows_of`, it also finds the banned
+    /// players whom the second run ranks, and who have no row on the live board.
     fn note_all_shown_rows(&mut self, first: &Leaderboard, entry: EntryId) {
         let Some(live) = first.board_at(&self.id, entry) else { return };
         let Some(mut restored) = self.second.as_ref().and_then(|it| it.settle(first, entry)) else {

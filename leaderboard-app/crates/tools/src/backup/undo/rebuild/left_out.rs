@@ -1,5 +1,10 @@
-//! Which entries the second run leaves out: the mistake that the operator has named, and the mistakes
-//! of earlier undos. What they have changed is noted, because the restored board may differ in that.
+//! Which entries the second run leaves out. A rebuild runs the log twice: the first run (`first`)
+//! applies all entries, and the second run lacks the mistakes.
+//!
+//! An entry is left out if the operator has *named* it, or if it is *inherited*: an earlier undo
+//! has left it out. What such entries have changed is noted, because the restored board may differ
+//! from the live one in that. An action has *counted* if it took effect in the first run. A
+//! *sanction* is a ban or a hiding of a player on all boards.
 
 use leaderboard_app_state::describe::rules_of;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -15,7 +20,8 @@ use super::{Goal, Rebuild, is_submission};
 use crate::backup::undo::conflicts::Kind;
 
 impl Rebuild {
-    /// Decides whether the second run leaves out an entry, and notes what such an entry has changed.
+    /// Returns whether the second run leaves out an entry that the first run has just applied. If
+    /// so, it notes what the entry has changed.
     pub(super) fn leave_out_if_mistake(
         &mut self,
         first: &Leaderboard,
@@ -25,6 +31,7 @@ impl Rebuild {
     ) -> bool {
         let action = &logged.command.action;
         let is_named = match self.goal {
+            // The board of a past moment is wanted. With `--before INDEX`, `mistake` is that index.
             Goal::At { mistake, .. } => mistake == Some(index) && self.match_before(first, action),
             Goal::Last | Goal::Undo(_) => self.match_selection(first, index, logged, response),
         };
@@ -41,9 +48,10 @@ impl Rebuild {
         self.is_for_board(action) || is_sanction(action)
     }
 
-    /// Whether the entry that `--before` names is left out. If so, its rules become part of the mistake.
+    /// Whether the entry that `--before` names is left out. If so, the rules that it has changed
+    /// become part of the mistake.
     fn match_before(&mut self, first: &Leaderboard, action: &Action<'_>) -> bool {
-        // Going back in time never shows a hidden score.
+        // A hiding stays, because going back in time must never show a hidden score.
         if !self.is_for_board(action) || matches!(action, Action::HideScores { .. }) {
             return false;
         }
@@ -51,8 +59,8 @@ impl Rebuild {
         true
     }
 
-    /// Whether the operator has named this entry: by its index, by a range, or by an earlier part of its
-    /// import. If so, it becomes part of the mistake.
+    /// Whether the operator has named this entry: by its index, by a range, or by an earlier part
+    /// of its import. If so, the entry becomes part of the mistake.
     fn match_selection(
         &mut self,
         first: &Leaderboard,
@@ -64,10 +72,12 @@ impl Rebuild {
         let is_for_board = self.is_for_board(action);
         let is_listed = self.named.entries.contains(&index) && self.can_undo(action);
         let is_in_range = is_for_board && self.named.has_in_range(index);
+        // How often `--undo-file` has this index.
         let mentions = self.named.mentions(index);
         let scores = counted_scores(action, response);
+        // This is `Some` if the entry goes as a part of an import, and has a warning as its `Err`.
         let import = if is_for_board {
-            // An index in `--undo` stands for a whole import. One in `--undo-file` means only its entry.
+            // An index in `--undo` stands for a whole import, but in `--undo-file` for one entry.
             let names_import = is_listed && mentions == 0;
             self.mistake.continue_import(logged.command.provenance, scores, names_import)
         } else {
@@ -77,7 +87,8 @@ impl Rebuild {
         // A range takes only scores, so that the work of moderators in that time stays.
         let is_named = is_listed || import.is_some() || (is_in_range && is_submission(action));
         if !is_named {
-            // Only the last step of a restore changes the board.
+            // The operator is told how many changes in a range stay. The steps that only upload a
+            // restored board are no changes: only the last step of a restore is one.
             let is_upload =
                 matches!(action, Action::Restore { .. }) && response.outcome() == Ok(Applied::Done);
             if is_in_range && has_counted(response) && !is_upload {
@@ -87,7 +98,8 @@ impl Rebuild {
         }
         self.unmatched.remove(&index);
         if import.is_some() {
-            // The record of this undo must list each part, for later undos to inherit.
+            // This undo writes its named entries to the log, where later undos inherit them. So
+            // each part of the import must be among them.
             self.named.entries.insert(index);
         }
 
@@ -108,7 +120,8 @@ impl Rebuild {
 
     fn add_to_mistake(&mut self, first: &Leaderboard, action: &Action<'_>, response: &Response) {
         let live = first.board(&self.id);
-        // A second run would follow even a removal that was refused because the board was gone.
+        // A removal that was refused because the board was deleted is a change all the same: the
+        // second run may have the board, and would remove the player from it.
         let is_removal_without_board = matches!(action, Action::RemovePlayer { .. })
             && response.outcome() == Err(Refusal::UnknownBoard);
         if has_counted(response) || is_removal_without_board {
@@ -127,6 +140,7 @@ impl Rebuild {
         self.add_changed_rules(first);
     }
 
+    /// Adds the rules that the current entry has changed to the mistake.
     fn add_changed_rules(&mut self, first: &Leaderboard) {
         if let Some(before) = self.rules_before.take()
             && let Some(live) = first.board(&self.id)
@@ -135,8 +149,9 @@ impl Rebuild {
         }
     }
 
+    /// Notes the effects of leaving out an entry, whether it is named or inherited.
     fn note_left_out(&mut self, first: &Leaderboard, action: &Action<'_>, response: &Response) {
-        // A second run follows even a removal that was refused because the board was gone.
+        // The second run would apply even a removal that was refused because the board was deleted.
         if has_counted(response) || matches!(action, Action::RemovePlayer { .. }) {
             self.has_diverged = true;
         }
@@ -144,7 +159,8 @@ impl Rebuild {
         if let Action::HideScores { player, .. } | Action::HidePlayer { player, .. } = *action {
             self.unhidden.insert(player.to_owned());
         }
-        // A sanction that only repeats one that stays has hidden nothing by mistake.
+        // The rows that a left-out action has hidden may be ranked again. But a sanction that only
+        // repeats one that the second run has too has hidden nothing by mistake.
         let repeats = self.second.as_ref().is_some_and(|it| is_in_force(action, it.state()));
         if has_counted(response) && !is_submission(action) && !repeats {
             self.undone.add(action, 0, first.board(&self.id));
@@ -162,15 +178,16 @@ fn counted_scores(action: &Action<'_>, response: &Response) -> u64 {
     counted.min(action.scores().len()) as u64
 }
 
-/// These concern all boards, and can be undone for each.
+/// A sanction concerns all boards, and can be undone for each board on its own.
 const fn is_sanction(action: &Action<'_>) -> bool {
     matches!(action, Action::Ban { .. } | Action::HidePlayer { .. })
 }
 
-/// Whether this is a ban or a hiding that would hide no further row.
+/// Whether the action is a sanction that would hide no further row in this state.
 fn is_in_force(action: &Action<'_>, state: &Leaderboard) -> bool {
     match *action {
         Action::Ban { player, keeps_scores, .. } => {
+            // A ban that keeps the scores hides their rows. Any other ban removes them.
             state.ban_of(player).is_some_and(|ban| ban.keeps_scores || !keeps_scores)
         }
         Action::HidePlayer { player, .. } => state.hiding_of(player).is_some(),
@@ -178,7 +195,9 @@ fn is_in_force(action: &Action<'_>, state: &Leaderboard) -> bool {
     }
 }
 
-/// A warning if leaving out this entry removes scores that the operator may not expect. Not for imports.
+/// A warning if leaving out this entry removes scores that the operator may not expect. The entry
+/// is not undone as a part of an import. `mentions` is how often `--undo-file` has its index, and
+/// `scores` is how many of its scores have counted.
 fn unexpected_scores(
     first: &Leaderboard,
     action: &Action<'_>,
@@ -187,7 +206,8 @@ fn unexpected_scores(
     scores: u64,
 ) -> Option<String> {
     match scores {
-        // The history lists an automatic seal under the index of the score that has set it off.
+        // `backup history` lists the automatic seal of a season under the index of the score that
+        // has set it off. So the operator may have meant the seal.
         1 if first.new_seals(action, index).next().is_some() => {
             Some("is a player's score, which goes, while its automatic seal stays".to_owned())
         }

@@ -1,5 +1,13 @@
-//! The way of one entry through a rebuild. The replay calls `before`, applies the entry to the first
-//! run, and calls `applied`. There the second run follows the entry or skips it.
+//! The way of one entry through a rebuild, which runs the log twice. The first run (`first`)
+//! applies all entries and has the *live* board. The second run makes the restored board.
+//!
+//! The replay calls `before`, applies the entry to the first run, and calls `applied`. There the
+//! second run *follows* the entry, or *skips* it as a mistake. An action has *counted* if it took
+//! effect in the first run. A *gap* is a part of the log that the backup lacks. A *seal* makes the
+//! ranks of a season final.
+//!
+//! The goal is the last board of that name (`Goal::Last`), the board at a past moment (`Goal::At`),
+//! or the board without the entries that the operator has *named* (`Goal::Undo`).
 
 use leaderboard_app_state::describe::{rules_of, undo_record};
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -27,13 +35,18 @@ impl Observer for Rebuild {
         if self.is_behind_gap {
             self.catch_up_after_gap(first, entry);
         }
+
+        // `applied` needs to know which rules the entry has changed, and which rows it has
+        // unhidden.
         let action = &logged.command.action;
         let live = first.board(&self.id);
         let may_change_rules = self.is_for_board(action) && !is_submission(action);
         self.rules_before = if may_change_rules { live.map(rules_of) } else { None };
         self.shown.before(live, action);
 
-        // An undo is not among these: the second run makes its result anew, by leaving out its mistake.
+        // The runs are compared before the live board goes, because the end of the log would not
+        // show its conflicts. An earlier undo needs no such comparison: the second run reaches its
+        // result anew, by leaving out the same mistake.
         let may_replace_board = self.is_for_board(action)
             && matches!(
                 action,
@@ -45,7 +58,7 @@ impl Observer for Rebuild {
             self.interim = self.compare_before(first, entry);
             self.note_shown(first, entry, None);
         } else if self.named.entries.contains(&entry.index) && !is_submission(action) {
-            // The mistake may take hidden rows from the live board.
+            // The mistake may take hidden rows from the live board, which the second run may rank.
             self.note_shown(first, entry, action.player());
         }
     }
@@ -62,7 +75,8 @@ impl Observer for Rebuild {
         }
         let action = &logged.command.action;
         if response.replayed {
-            // A repeated request changes nothing. The operator may name it together with its original.
+            // A repeated request changes nothing. The operator may still name it together with its
+            // original, so it must not be reported as an index that matches no change.
             let original = response.position.index;
             let has_scores = self.is_for_board(action) && is_submission(action);
             if self.named.has(original.0, has_scores) {
@@ -71,6 +85,7 @@ impl Observer for Rebuild {
             self.skip(first, entry, action);
             return Ok(());
         }
+
         self.note_undo(entry, action, response);
         if response.outcome().is_ok() {
             self.note_counted(entry, action);
@@ -84,7 +99,8 @@ impl Observer for Rebuild {
     }
 
     fn gap(&mut self, from: EntryId, to: EntryId) -> Result<(), Failure> {
-        // A gap counts once, and only if the second run has to cross it.
+        // The same gap may be reported again. It is noted once, and only if the second run has to
+        // cross it.
         if self.last_gap_end < to.index && self.start < to.index {
             self.gaps.push(format_gap(from, to));
             self.gap_after.get_or_insert(from.index);
@@ -106,7 +122,8 @@ impl Rebuild {
         self.second.as_mut().expect("it has begun before this entry")
     }
 
-    /// The entries of a gap are lost, but the state after it has their bans, hidden players and seals.
+    /// Takes over the bans, hidden players and seals of the first run. The entries of a gap are
+    /// lost, but the state after the gap has these results of them.
     fn catch_up_after_gap(&mut self, first: &Leaderboard, entry: EntryId) {
         self.is_behind_gap = false;
         let found = self.second_run().resynchronize(first, entry);
@@ -123,7 +140,8 @@ impl Rebuild {
         {
             let undo = EarlierUndo { start: record.start(), named: record.items().collect() };
             let is_new = self.undos.insert(entry.index, undo).is_none();
-            // For the last board, the second run simply begins again from the result of that undo.
+            // This pass has not left out the mistake of a new undo, so it must be repeated. For
+            // `Goal::Last`, the second run simply begins again from the result of that undo.
             if is_new && !matches!(self.goal, Goal::Last) {
                 self.is_outdated = true;
             }
@@ -132,7 +150,8 @@ impl Rebuild {
 
     /// Keeps track of an action that has counted, whether or not the second run gets it.
     fn note_counted(&mut self, entry: EntryId, action: &Action<'_>) {
-        // The board that `before` has compared is now gone.
+        // If `before` has compared the runs, this action has deleted or replaced the live board, so
+        // the result of that comparison holds.
         if let Some(interim) = self.interim.take() {
             self.conflicts = interim.conflicts;
             self.seals = interim.seals;
@@ -181,13 +200,16 @@ impl Rebuild {
             self.shown.after(first.board(&self.id), action);
             self.note_removal(action);
         }
+
+        // The last step of a restore has the outcome `BoardCreated` too.
         let has_replaced_board = self.is_for_board(action)
             && matches!(response.outcome(), Ok(Applied::BoardCreated | Applied::BoardDeleted));
         if has_replaced_board {
             match (&self.goal, action) {
-                // The second run keeps the deleted board, which is the wanted one unless another comes.
+                // The second run keeps the deleted board. It is the wanted one, unless a later
+                // entry creates a board of that name.
                 (Goal::Last, Action::DeleteBoard { .. }) => self.deleted_at = Some(entry),
-                // The last board of that name is wanted, as if the source had reached this far.
+                // This new board is the last one of that name, so the second run begins from it.
                 (Goal::Last, _) => {
                     self.fork(first);
                     self.forked_at = entry;
@@ -199,8 +221,8 @@ impl Rebuild {
                     self.fork(first);
                     return;
                 }
-                // The board with the mistake is gone, so the operator must say which board is wanted.
-                // An earlier undo is no obstacle, because its record says what to leave out.
+                // The board with the mistake is gone, so the operator must say which board is
+                // wanted. An earlier undo is no obstacle: its log entry says what to leave out.
                 (Goal::Undo(_), Action::DeleteBoard { .. } | Action::Restore { .. })
                     if !self.undos.contains_key(&entry.index) =>
                 {
@@ -209,12 +231,14 @@ impl Rebuild {
                 _ => {}
             }
         }
+
         let found = self.second_run().follow(first, entry, logged, response);
         self.conflicts.add_all(found, Some(entry.index));
         self.note_seals(first, entry.index, action);
     }
 
-    /// Notes a player whom a board of the past is about to lose, because the operator may expect the row.
+    /// Notes a player whom this action removes from a board of the past. The operator is told,
+    /// because the board had that player at the wanted moment.
     fn note_removal(&mut self, action: &Action<'_>) {
         if matches!(self.goal, Goal::At { .. })
             && self.is_for_board(action)
@@ -226,7 +250,8 @@ impl Rebuild {
         }
     }
 
-    /// Notes new seals at once, because their season or board may be gone at the end.
+    /// Notes the new seals of the live board at once, because their season or board may be gone at
+    /// the end of the log. The second run takes over each seal whose ranks it has too.
     fn note_seals(&mut self, first: &Leaderboard, index: u64, action: &Action<'_>) {
         let has_seals =
             first.new_seals(action, LogIndex(index)).any(|it| *it.board.id() == self.id);

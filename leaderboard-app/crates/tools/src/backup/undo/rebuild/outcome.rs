@@ -1,5 +1,10 @@
-//! The result of a rebuild at the end of the log: the restored board, its conflicts with the live board,
-//! the record that later undos read, and the description for the operator.
+//! The result of a rebuild at the end of the log: the restored board, its conflicts with the live
+//! board, the record that later undos read, and the description for the operator.
+//!
+//! The first run (`first`) has applied all entries, and has the *live* board. The second run has
+//! left out the *mistake*, and has the restored board. To *settle* that board is to apply the
+//! cluster's bans and hidden players to a copy of it. A row is *shown* if the restored board ranks
+//! it although the cluster has hidden it.
 
 use leaderboard_app_ops::advice;
 use leaderboard_app_ops::advice::Argument::Positional;
@@ -22,10 +27,10 @@ use crate::backup::undo::mistake::Mistake;
 use crate::exit::Failure;
 
 impl Rebuild {
-    /// The board of the second run, under the bans and hidden players of the first.
+    /// Checks that the goal was reached, and returns the settled board of the second run.
     ///
     /// # Errors
-    /// If the goal cannot be reached, not even by force.
+    /// If the goal cannot be reached, not even with `--force`.
     pub(crate) fn settle(&self, first: &Replay, now: EntryId) -> Result<Settled<'_>, Failure> {
         let id = &self.id;
         if let Some(last) = self.named.last()
@@ -61,7 +66,8 @@ impl Rebuild {
             )));
         }
         let second = self.second.as_ref();
-        // A restore changes only one board, and the cluster's ban or hiding would apply to it again.
+        // A ban or a hiding holds on all boards, and a restore changes only one. If the mistake is
+        // such an entry and is not lifted, it would apply to the restored board again.
         if let Some((player, lift)) =
             second.and_then(|it| self.mistake.unlifted(&first.state, it.state()))
         {
@@ -75,12 +81,14 @@ impl Rebuild {
         settled.ok_or_else(|| failure(format!("without these entries, there is no board {id}")))
     }
 
-    /// Compares the restored board with the one that the first run has, or had until its deletion.
+    /// Adds the conflicts between the restored board and the live one to `to`. For a deleted board,
+    /// `live` is the board before its deletion.
     pub(crate) fn compare(&self, restored: &Settled<'_>, live: &Settled<'_>, to: &mut Conflicts) {
         match self.goal {
             // Nothing is left out, so nothing can be lost.
             Goal::Last => {}
-            // The scores of the past are wanted, except those that a moderator has since corrected.
+            // The scores of the past are wanted. But a moderator may since have corrected a hidden
+            // score and unhidden it, and then the earlier score must not be ranked.
             Goal::At { .. } => check_unhidden(live.board(), restored.board(), &self.unhidden, to),
             // Only what the mistake has changed may differ.
             Goal::Undo(_) => {
@@ -98,6 +106,7 @@ impl Rebuild {
         live: &Settled<'_>,
     ) -> Vec<Conflict> {
         let mut shown = restored.shown_rows(cluster, live.board());
+        // A player without a live row is banned, and stays a conflict.
         shown.retain(|it| {
             let Some((season, row)) = row_of(live.board(), it) else { return true };
             !self.undone.pardons(season, &row)
@@ -105,8 +114,8 @@ impl Rebuild {
         shown
     }
 
-    /// The rows that the first run has hidden and lost, and that the restored board ranks. The same
-    /// score on the live board is no secret.
+    /// Of the shown rows that were noted on the way through the log, those that the restored board
+    /// still ranks. A row is no conflict if the live board ranks the same score, which is public.
     pub(crate) fn still_shown(
         &self,
         restored: Board<'_>,
@@ -119,7 +128,9 @@ impl Rebuild {
         })
     }
 
-    /// The record for the log, if the board is what the state machine makes of it without some entries.
+    /// The record that the restore writes to the log: where the second run began, and which entries
+    /// it has left out. A later undo reads it, to leave them out too. Returns `None` if the board
+    /// is not simply the result of the log without some entries.
     pub(crate) fn record(&self) -> Option<Vec<u8>> {
         // The board also lacks the entries of a gap, which no record could name.
         if !self.gaps.is_empty() {
@@ -136,7 +147,7 @@ impl Rebuild {
         }
     }
 
-    /// What the restored board is, as in "is restored …".
+    /// The words that complete "BOARD is restored …".
     pub(crate) fn describe(&self) -> String {
         let Mistake { scores, entries, .. } = self.mistake;
         match (&self.goal, self.deleted_at) {
@@ -147,7 +158,7 @@ impl Rebuild {
         }
     }
 
-    /// What an operator may not expect.
+    /// Notes on effects that the operator may not expect, but that do not stop the restore.
     pub(crate) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if self.spared > 0 {
@@ -171,6 +182,7 @@ impl Rebuild {
     }
 }
 
+/// The score of the row that a conflict is about, if the board has that row and does not hide it.
 fn ranked_score(board: Board<'_>, conflict: &Conflict) -> Option<Score> {
     let (_, row) = row_of(board, conflict)?;
     if row.hidden_by.any() { None } else { Some(row.place.score) }
