@@ -1,34 +1,46 @@
-//! Times of three or four parts, whose separators need not tell their units: `1:23:45`, `1.23.456`.
+//! Times of three or four parts, such as `1:23:45`, `1.23.456` and `1'23"45`. The separators do not
+//! always tell the units: `1:23:45` may end in seconds or in hundredths. So this module only splits
+//! a time, and the caller picks one of the two spellings that the parser of numbers reads.
 
 /// The parts of such a time, as digits.
 #[derive(Clone, Copy)]
 pub(crate) struct ClockTime<'a> {
+    /// The leading part of a time with four parts.
     hours: Option<&'a str>,
+    /// `first`, `second` and `last` are the other three parts, in the order of the text. They are
+    /// either hours, minutes and seconds, or minutes, seconds and a fraction.
     pub first: &'a str,
     pub second: &'a str,
     pub last: &'a str,
+    /// The time has no colon, as `1.23.45` has none.
     pub is_dotted: bool,
-    /// The last part has two digits, and no separator of its own: seconds, or hundredths.
+    /// The last part may be seconds or hundredths: the time has three parts, both separators are
+    /// the same, and the last part has two digits.
     pub is_ambiguous: bool,
 }
 
 impl<'a> ClockTime<'a> {
+    /// `None` if the text is no such time.
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         if text.len() > 20 || !text.starts_with(|c: char| c.is_ascii_digit()) {
             return None;
         }
+        // Three parts need two separators.
         if text.bytes().filter(|byte| !byte.is_ascii_digit()).count() < 2 {
             return None;
         }
+
         let separators = text.split(|c: char| c.is_ascii_digit()).filter(|it| !it.is_empty());
         let has_equal_separators = match *separators.collect::<Vec<_>>() {
             [":", ":"] | [".", "."] => true,
+            // `1.23,45`, `1'23"45` with any kind of quotes, `1:02:03:45` and `1.02.03,45`.
             [".", ","]
             | ["'" | "’" | "′", "\"" | "''" | "”" | "″" | "." | ","]
             | [":", ":", ":"]
             | [".", ".", "," | "."] => false,
             _ => return None,
         };
+
         let parts = text.split(|c: char| !c.is_ascii_digit()).filter(|it| !it.is_empty());
         let (hours, first, second, last) = match *parts.collect::<Vec<_>>() {
             [first, second, last] => (None, first, second, last),
@@ -40,6 +52,7 @@ impl<'a> ClockTime<'a> {
         if !is_sexagesimal(second) || last.len() > 3 || !text.ends_with(last) {
             return None;
         }
+
         let is_dotted = !text.contains(':');
         let is_ambiguous = has_equal_separators && last.len() == 2;
         Some(Self { hours, first, second, last, is_dotted, is_ambiguous })

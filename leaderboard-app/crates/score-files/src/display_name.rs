@@ -1,6 +1,9 @@
-//! The column with display names. Only the user chooses it, and only after the other columns are
-//! settled. So a file has the same players and scores with and without it, and with them the same
-//! idempotency keys. For that reason too, a bad name never refuses its row.
+//! The column of an imported file that has display names, which are shown in place of players' ids.
+//!
+//! An import derives its idempotency keys from the players and scores, so that a file that is
+//! imported twice counts once. The display names must not change those keys. So their column is
+//! never guessed: the user names it, and it is looked up after the other columns are settled. For
+//! the same reason, a bad display name is refused alone, and the score in its row still counts.
 
 use leaderboard_app_state::spelling;
 
@@ -15,20 +18,24 @@ use super::{RowError, fatal_error, quoted};
 /// The display name in a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DisplayName {
-    /// As a node stores it. If it is refused, as in the file.
+    /// The name as a node stores it, or as the file has it if the name is refused.
     pub text: String,
-    /// Why it cannot be set.
+    /// Why the name cannot be set. `None` for a good name.
     pub refusal: Option<String>,
 }
 
 impl DisplayName {
     /// `None` for an empty cell.
     pub(crate) fn from_cell(cell: &Cell) -> Option<Box<Self>> {
+        // An export may have escaped the name, so that a spreadsheet does not compute it.
         let text = unescape(cell.as_name());
         let is_damaged = match cell.kind {
+            // An export quotes a real name that looks like the damage below.
             CellKind::Quoted => false,
+            // A spreadsheet leaves `#N/A` for an error, and `7.65E+16` for a long id.
             CellKind::Text => is_error_text(&text) || is_rounded_id(&text),
             CellKind::Number { .. } => is_rounded_id(&text),
+            // A date, a time, a truth value, an error, or a formula without a result.
             _ => true,
         };
         if is_damaged {
@@ -38,7 +45,7 @@ impl DisplayName {
         Self::from_text(text)
     }
 
-    /// `None` for `null`, and for an empty text.
+    /// Takes a value as JSON text. `None` for `null`, and for an empty string.
     pub(crate) fn from_json(value: &str) -> Option<Box<Self>> {
         let is_number = value.starts_with(|first: char| first == '-' || first.is_ascii_digit());
         match serde_json::from_str::<Option<String>>(value) {
@@ -62,9 +69,10 @@ impl DisplayName {
     }
 }
 
-/// The column as the user has named it.
+/// The column that the user has given with `--name-column`: a heading, or a number from 1.
 pub(crate) struct NameColumn {
     wanted: String,
+    /// `wanted` in the form in which headings are compared if none matches exactly.
     normalized: String,
 }
 
@@ -77,7 +85,8 @@ impl NameColumn {
         &self.wanted
     }
 
-    /// Its position among columns with these names, of which the first `width` have numbers.
+    /// The column's index, from 0. A number from 1 to `width` means the column at that position.
+    /// Anything else is looked up in `names`, the headings.
     pub(crate) fn find(&self, names: &[String], width: usize) -> Option<usize> {
         if let Ok(number) = self.wanted.parse::<usize>()
             && (1..=width).contains(&number)
@@ -90,6 +99,7 @@ impl NameColumn {
         exact.or_else(|| names.iter().position(is_alike))
     }
 
+    /// The column's index in a table. Fails if the column is missing, or has another use.
     pub(crate) fn find_in_header(
         &self,
         header: &Header,
@@ -103,7 +113,7 @@ impl NameColumn {
         Ok(at)
     }
 
-    /// The question for a file without this column.
+    /// The error for a file without this column. It lists the headings to choose from.
     pub(crate) fn missing<T>(&self, line: u64, names: &[String]) -> Result<T, RowError> {
         let listed = Vec::from_iter(names.iter().take(LISTED_MAX).map(|name| quoted(name)));
         let choice = match &*listed {
@@ -114,8 +124,8 @@ impl NameColumn {
         fatal_error(line, format!("there is no column {wanted}: give --name-column {choice}"))
     }
 
-    /// Fails if the column has the scores, or was guessed to have the players. A heading such as
-    /// `Name` wins that guess against `Id`, and the names would then become the ids.
+    /// Fails if the column `at` has the scores, or was guessed to have the players' ids. That guess
+    /// prefers a heading such as `Name` to `Id`, so the display names would become the ids.
     pub(crate) fn check_free(
         at: usize,
         line: u64,

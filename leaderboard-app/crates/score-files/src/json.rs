@@ -1,5 +1,12 @@
-//! JSON. The rows are the members of one list or object, at any depth, or values one after another.
-//! A first pass finds all places that could have them; more than one is a question.
+//! Reads the rows of a JSON file. Their place is not known beforehand. They may be the members of
+//! one list or object at any depth, or top-level values (*documents*) one after another.
+//!
+//! So a first pass, `find_rows`, walks the file and notes each place whose members look like rows.
+//! If there are several, it *asks*: it fails with a message that offers `--list` for each. A second
+//! pass, `next_row`, reads the members at the chosen place.
+//!
+//! A *wrapper* is an object around the rows, such as `{"total": 2, "rows": […]}`. The fields of a
+//! row are also called *columns*, because the rules for the headings of a table choose among them.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -25,7 +32,7 @@ use cursor::{
     JsonCursor, OUTSIDE, Step, has_several_documents, peek_value, skip_comments, take_value,
 };
 
-/// How many names a column such as `user.profile.name` can have.
+/// How many keys the path of a column, such as `user.profile.name`, can have.
 const PARTS_MAX: usize = 4;
 
 /// How many fields of the first row are looked for in a row with other fields.
@@ -33,19 +40,23 @@ const COLUMNS_MAX: usize = 64;
 
 pub(crate) struct Json {
     cursor: JsonCursor,
-    /// Where the rows are. `None` if each line is one, so that a broken line does no harm to the others.
+    /// The path of the list or object with the rows. `None` if each line is a row. The file is then
+    /// read line by line, so that a broken line does no harm to the others.
     path: Option<String>,
+    /// The columns that the user has named.
     chosen: ColumnSelection,
     /// The columns of the first row.
     pub(crate) columns: Option<Columns>,
+    /// The column with display names, if the user has named one.
     pub(crate) name_column: Option<NameColumn>,
     /// Whether any row so far has the key of the display names.
     has_name_key: bool,
-    /// The line and the fields of the first value without the columns.
+    /// The line and the field names of the first value that lacked the player or the score.
     unknown: Option<(u64, Vec<String>)>,
 }
 
-/// Whether the text begins as JSON does, and not as a name such as `[TSM]Bob`.
+/// Whether a file that begins with `head` is JSON. An opening bracket is not enough, because a
+/// table may begin with a name that has a clan's tag, such as `[TSM]Bob`.
 pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
     let head = skip_comments(head);
     if !matches!(head.first(), Some(b'[' | b'{')) || options.separator.is_some() {
@@ -54,6 +65,8 @@ pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
     if let Some(format) = options.format {
         return matches!(format, Format::Json | Format::Jsonl);
     }
+
+    // A tag does not begin with a quote, and the file does not end right after its bracket.
     let mut inside = head;
     while let [b'[' | b'{', rest @ ..] = inside {
         inside = skip_comments(rest);
@@ -61,6 +74,8 @@ pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
     if matches!(inside.first(), None | Some(b'"' | b'\'')) {
         return true;
     }
+
+    // A tag such as `[1]` is valid JSON too. But it has no comma, and a name and a score follow it.
     let mut values = serde_json::Deserializer::from_slice(head).into_iter::<&RawValue>();
     match values.next() {
         Some(Ok(first)) if first.get().contains(',') => true,
@@ -68,13 +83,15 @@ pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
             let ends_with_digit = head.trim_ascii_end().last().is_some_and(u8::is_ascii_digit);
             values.all(|it| it.is_ok()) && !ends_with_digit
         }
+        // The value is valid as far as `head` goes.
         Some(Err(error)) => error.is_eof(),
         None => false,
     }
 }
 
-/// The names and values of what may be a row: an object, a list of plain values, or the score in
-/// `"ada": 41`.
+/// The fields of a value that may be a row, each as JSON text. The fields of an object are named by
+/// their keys, and those of a list by their numbers from 1. The `41` in `"ada": 41` is one field,
+/// named `score`.
 struct Fields<'a> {
     names: Vec<String>,
     values: Vec<&'a str>,
@@ -82,7 +99,8 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// `key` is the key of the value, as JSON.
+    /// If `value` is a member of an object, `key` is its key as JSON text. That key may be the
+    /// player, so it becomes a further field, named `KEY`.
     fn parse(value: &'a str, key: Option<&'a str>, options: &Options) -> serde_json::Result<Self> {
         let is_list = value.starts_with('[') && key.is_none();
         let mut fields: Vec<(String, &str)> = if is_list {
@@ -93,6 +111,8 @@ impl<'a> Fields<'a> {
         } else {
             parse_object(value)?.into_iter().map(|(name, value)| (name, value.get())).collect()
         };
+
+        // A column that the user has named by a path, such as `user.name`, becomes a field too.
         let players = options.player_column.iter().flat_map(|it| split_joined(it));
         for path in players.chain(options.score_column.as_deref()) {
             if let Some(nested) = nested_value(value, path) {
@@ -115,7 +135,8 @@ fn parse_object(value: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> 
 
 /// The value at a path of several keys, such as `user.name`.
 fn nested_value<'a>(value: &'a str, path: &str) -> Option<&'a str> {
-    // The length first: the path comes from the user, and this runs for each row.
+    // The lengths are compared first, because the user's path may be very long, and this function
+    // runs for each row.
     if path.len() >= value.len() || !path.contains('.') {
         return None;
     }
@@ -127,7 +148,7 @@ fn is_container(value: &str) -> bool {
     value.starts_with(['[', '{'])
 }
 
-/// A text without its quotes; nothing for `null`.
+/// The content of a JSON string, an empty text for `null`, and any other value as it is written.
 fn text_of(value: &str) -> String {
     match serde_json::from_str(value) {
         Ok(text) => text,
@@ -140,11 +161,12 @@ fn text_of(value: &str) -> String {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Likeness {
     Sure,
-    /// It is one if nothing else in the file is sure.
+    /// It counts as a row only if no value in the file is `Sure`.
     Possible,
-    /// It has a name and something like `total`, and a list that may have the rows.
+    /// It has a player's name and a field such as `total`, but also a list that may have the rows.
     RowOrWrapper,
-    /// It is a row among others. Alone in a file, it may be a wrapper.
+    /// It has a player and a score, and also a list that may have the rows. Among other values it
+    /// is a row. As the only document of a file, it may be a wrapper.
     RowWithList,
     No,
 }
@@ -165,6 +187,8 @@ impl Json {
             has_name_key: false,
             unknown: None,
         };
+
+        // If the first line is a whole row, then the file has one row on each line.
         let first =
             skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
         let first = String::from_utf8_lossy(first.unwrap_or_default());
@@ -180,14 +204,18 @@ impl Json {
         Ok(json)
     }
 
+    /// Judges one value. `key` is its key if it is a member of an object.
     fn likeness(&self, value: &str, key: Option<&str>, options: &Options) -> Likeness {
         if !is_container(value) {
             return Likeness::No;
         }
+        // Only the presence of a key matters here, so an empty JSON string stands in for it.
         let blank_key = key.map(|_| "\"\"");
         let Ok(Fields { names, values, is_list }) = Fields::parse(value, blank_key, options) else {
             return Likeness::No;
         };
+
+        // A row such as `["ada", 41]`. Without a string, as in `[7, 41]`, it may be any numbers.
         if is_list {
             let is_plain = values.len() > 1 && !values.iter().any(|it| is_container(it));
             let has_name = values.iter().any(|it| it.starts_with('"'));
@@ -197,28 +225,33 @@ impl Json {
                 false => Likeness::No,
             };
         }
+
+        // Whether a field is a list of lists or objects, which could be the real rows.
         let has_list = names.iter().zip(&values).any(|(name, value)| {
             let first = value.strip_prefix('[').map(str::trim_start);
             first.is_some_and(is_container) && !name.eq_ignore_ascii_case("metadata")
         });
         let has_name = names.iter().any(|name| is_player_name(name));
+        // A column is *weak* if it was guessed from a vague name, such as `total` for the score.
         match Columns::from_names(&names, &self.chosen) {
             Ok(columns) if is_container(values[columns.score]) => Likeness::No,
             Ok(columns) if columns.is_weak[OF_SCORE] && has_list && has_name => {
                 Likeness::RowOrWrapper
             }
             Ok(columns) if columns.is_weak[OF_SCORE] && has_list => Likeness::No,
-            // As `"paging": {"total": 2}` is.
+            // The player may be only the object's key, as in `"paging": {"total": 2}`.
             Ok(columns) if key.is_some() && columns.is_weak[OF_PLAYER] => Likeness::Possible,
             Ok(_) if has_list => Likeness::RowWithList,
             Ok(_) => Likeness::Sure,
+            // Several fields could be the player or the score, but it is a row either way.
             Err(ColumnError::Ambiguous(_)) if !has_list => Likeness::Sure,
             Err(_) if key.is_some() && has_name && !has_list => Likeness::Possible,
             Err(_) => Likeness::No,
         }
     }
 
-    /// The path of the list or object with the rows.
+    /// The path of the list or object with the rows. If the user has given it with `--list`, this
+    /// only checks that it exists. `has_several` says whether the file has several documents.
     fn find_rows<R: Read>(
         &self,
         text: &mut TextReader<R>,
@@ -230,6 +263,7 @@ impl Json {
         loop {
             let key = match cursor.step(text)? {
                 Step::End => break,
+                // The user's list exists, and is empty.
                 Step::Closed(it) if options.list.as_ref() == Some(&it.path) => return Ok(it.path),
                 Step::Closed(it) => {
                     candidates.close(&it);
@@ -242,6 +276,7 @@ impl Json {
             {
                 return Ok(list.clone());
             }
+
             let (is_list_item, is_in_list) = match cursor.parent() {
                 Some(parent) => (parent.is_list, parent.is_in_list),
                 None => {
@@ -257,6 +292,7 @@ impl Json {
                 let value = String::from_utf8_lossy(value);
                 let is_broken = || serde_json::from_str::<&RawValue>(&value).is_err();
                 match self.likeness(&value, key.as_deref(), options) {
+                    // An item that is no valid JSON may be a damaged row.
                     Likeness::No if is_list_item && is_broken() => Likeness::Possible,
                     Likeness::RowWithList if is_alone => Likeness::RowOrWrapper,
                     Likeness::RowWithList => Likeness::Sure,
@@ -265,6 +301,8 @@ impl Json {
             } else {
                 Likeness::No
             };
+
+            // If the value may be a row, then the container around it may be the place of the rows.
             match likeness {
                 Likeness::Sure | Likeness::RowOrWrapper => {
                     note(&mut candidates.sure, cursor.path());
@@ -277,6 +315,10 @@ impl Json {
                 take_value(text)?;
                 continue;
             }
+
+            // Any other value is searched for rows. A plain value may be the score in `"ada": 41`,
+            // so the parent counts its scores. It also notes any *odd* member: one that is neither
+            // a number nor a row.
             if is_nested && let Some(parent) = cursor.parent() {
                 parent.is_odd = true;
             }
@@ -304,9 +346,12 @@ impl Json {
         self.columns.as_ref().is_none_or(|it| it.names.iter().zip(1..).any(is_key))
     }
 
+    /// Tells the user how the file is read: where the rows are, and which columns count.
     pub(crate) fn reading(&self) -> String {
         let place = match self.path.as_deref() {
+            // The rows are the lines, or the documents.
             None | Some(OUTSIDE) => " lines".to_owned(),
+            // The rows are the members of the outermost list or object.
             Some(".") => String::new(),
             Some(path) => format!(", the rows in {}", quoted(path)),
         };
@@ -348,6 +393,7 @@ impl Json {
             self.check_columns_found(options)?;
             return Ok(None);
         };
+        // A refused row without known columns shows its whole text in the place of the player.
         let whole = || BadRow { line, player: value.clone(), ..BadRow::default() };
         let key = key.map(|key| serde_json::Value::from(key).to_string());
         let fields = match Fields::parse(&value, key.as_deref(), options) {
@@ -358,26 +404,33 @@ impl Json {
             self.unknown.get_or_insert((line, fields.names));
             return whole().reject("it lacks the player or the score");
         };
+
         let display_name = self.display_name(line, &value, &fields, &columns, options)?;
         let Fields { names, values, .. } = fields;
+        // Spaces around a name are kept in an export, and in the legacy reading of release 0.1.1.
         let trims = !columns.are_of_export() && !options.is_legacy;
         let player = columns.join_player(trims, |at| text_of(values[at]));
         let score = text_of(values[columns.score]);
         let metadata = columns.metadata.map(|at| values[at].to_owned());
         let row = BadRow { line, player, score, metadata, display_name, why: String::new() };
-        // A number that is no text has a point, if anything.
+        // A JSON number always has a point as its decimal mark. Only a string may have a comma.
         let is_text = values[columns.score].starts_with('"');
         let mark = if is_text { options.decimal_mark } else { Some(DecimalMark::Point) };
         let name = values[columns.player];
+
+        // The checks that compare rows need the cells of all rows in the order of the first row's
+        // fields. Without names, as for `["ada", 41]`, the order is taken as it is.
         let first = self.columns.get_or_insert_with(|| columns.clone());
         if first.names != names && !first.names.is_empty() {
+            // This row may have an id, or another possible player or score, that the first lacks.
             first.adopt_companions(&columns, COLUMNS_MAX);
         }
         let cell = |value: &&str| Cell { text: text_of(value), ..Cell::default() };
         let cells = if first.names == names || first.names.is_empty() {
             values.iter().map(cell).collect()
         } else {
-            // Only so many, because each row may be far shorter than the first.
+            // The number of cells is limited, or else a first row with very many fields would make
+            // every short row after it expensive.
             let fields: BTreeMap<_, _> = names.iter().zip(&values).collect();
             let of_first = first.names.iter().take(COLUMNS_MAX);
             for (at, name) in of_first.clone().enumerate() {
@@ -388,6 +441,7 @@ impl Json {
             first.has_unlisted_keys |= names.len() > first.names.len();
             of_first.map(|name| fields.get(name).copied().map_or_default(cell)).collect()
         };
+
         if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
             let why = format!("the name is neither a text nor a number, but {}", quoted(name));
             return BadRow { player: String::new(), ..row }.reject(&why);
@@ -409,6 +463,7 @@ impl Json {
         }
     }
 
+    /// The display name in `row`, if the user has named a column for it and this row has one.
     fn display_name(
         &mut self,
         line: u64,
@@ -421,6 +476,7 @@ impl Json {
         let value = match nested_value(row, column.wanted()) {
             Some(nested) => nested,
             None => {
+                // Only the fields of a list can be chosen by their number.
                 let width = if fields.is_list { fields.values.len() } else { 0 };
                 let Some(at) = column.find(&fields.names, width) else { return Ok(None) };
                 NameColumn::check_free(at, line, columns, options)?;
@@ -431,14 +487,16 @@ impl Json {
         Ok(DisplayName::from_json(value))
     }
 
-    /// The columns of a row. No field takes the place of one that the first row had, unless the
-    /// names of both leave no doubt.
+    /// Which fields of a row are the player and the score. `None` if the row lacks one of them. A
+    /// row may use other fields than the first row did only if the names of both leave no doubt.
     fn columns_of(
         &mut self,
         line: u64,
         Fields { names, values, is_list }: &Fields<'_>,
         options: &Options,
     ) -> Result<Option<Columns>, RowError> {
+        // A list has no names to go by, so it must be a pair: `["ada", 41]` or `[41, "ada"]`. The
+        // first row sets the order for all.
         if *is_list && options.player_column.is_none() && options.score_column.is_none() {
             let is_name = |at: usize| values[at].starts_with('"');
             let player = match &self.columns {
@@ -450,13 +508,17 @@ impl Json {
             };
             return Ok(player.map(|player| Columns::by_position(player, 1 - player)));
         }
+
         if let Some(first) = &self.columns
             && !names.is_empty()
             && first.names == *names
         {
             return Ok(Some(first.clone()));
         }
-        // The plan asks about a tie, once it has counted the players of all rows.
+
+        // A *tie* is several fields that could equally be the player, or the score. The pass that
+        // plans the import asks about a tie at its end, when it has counted the players of all
+        // rows.
         let is_asked_later =
             !options.is_legacy && self.columns.as_ref().is_none_or(|it| it.is_tied == [true; 2]);
         let columns = match Columns::from_names(names, &self.chosen) {
@@ -469,7 +531,9 @@ impl Json {
         };
         let Some(first) = &mut self.columns else { return Ok(Some(columns)) };
         let agrees = first.agrees_with(&columns);
-        // A legacy reader has no plan that could ask, and each tie may add a column.
+        // `agrees_with` may have found a tie, and added this row's field to the columns. Ask at
+        // once if no planning pass will ask, as in the legacy reading, or if the columns grow too
+        // many.
         if first.is_tied.contains(&true) && (options.is_legacy || first.names.len() > COLUMNS_MAX) {
             return fatal_error(line, question_without_rows(first));
         }

@@ -1,5 +1,6 @@
-//! The check of a score's metadata, on every way into the log. It is no part of the state machine,
-//! which applies and serves whatever the log has.
+//! The check of the JSON metadata that a score may carry. Every way of submitting a score runs this
+//! check before the score gets into the Raft log. The state machine does not repeat it: it applies
+//! and serves whatever the log has.
 
 use leaderboard_app_state::rules::METADATA_BYTES_MAX;
 use serde_json::Value;
@@ -27,6 +28,8 @@ pub enum MetadataError {
 /// `null`.
 pub fn validate_and_compact(json: &str) -> Result<Option<String>, MetadataError> {
     let json: &RawValue = serde_json::from_str(json).map_err(|_| MetadataError::NotJson)?;
+    // A string is encoded anew, which drops needless escapes. Any other value only loses its white
+    // space, because a trip through `Value` could change the digits of its numbers.
     let (json, depth) = match serde_json::from_str::<String>(json.get()) {
         Ok(text) => (Value::from(text).to_string(), 0),
         Err(_) => minify_json(json.get()),
@@ -37,11 +40,12 @@ pub fn validate_and_compact(json: &str) -> Result<Option<String>, MetadataError>
     if depth > DEPTH_MAX {
         return Err(MetadataError::TooDeep);
     }
+    // `RawValue` has checked only the syntax. A full parse also finds the `Unreadable` values.
     let value: Value = serde_json::from_str(&json).map_err(MetadataError::Unreadable)?;
     if value.is_null() { Ok(None) } else { Ok(Some(json)) }
 }
 
-/// Valid JSON without the white space between its parts, and its depth.
+/// Removes the white space outside of strings from valid JSON. Also returns its deepest nesting.
 fn minify_json(json: &str) -> (String, usize) {
     let (mut in_string, mut escaped) = (false, false);
     let (mut depth, mut deepest) = (0, 0);

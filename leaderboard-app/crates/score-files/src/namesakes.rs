@@ -1,7 +1,19 @@
-//! Rows that share a name. An import always tells of them. It asks first if they look like several people:
-//! by an id, by the rest of the name, or because nearly every name occurs once.
+//! *Namesakes* are different people whose rows in an imported file have the same name. The import
+//! would merge them into one player. But a name also repeats if one person has played several
+//! games.
 //!
-//! Scripts rely on which files are a question, so these rules must not grow.
+//! So an import *asks*, which means that it stops and offers columns that tell the rows apart, only
+//! on one of three signs:
+//!
+//! - Rows with the same name have different ids.
+//! - A *neighbour*, a column that may have the rest of the name, differs between such rows.
+//! - The file looks like a list of results, which has one row for each person.
+//!
+//! Otherwise it goes on with a notice. Scripts rely on which files go through without a question,
+//! so no further sign may be added.
+//!
+//! A *further* column is one besides those of the player, the score and the metadata. The `Census`
+//! has counted how many players each choice of columns would give.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -15,21 +27,24 @@ use super::{Cells, RowError, fatal_error, quoted};
 /// Maximum number of names that are compared.
 const NAMES_MAX: usize = 1 << 22;
 
-/// The number of different rows by which a neighbouring column is judged.
+/// A neighbour is judged by at most this many different pairs of a name and the neighbour's cell.
 const PAIRS_MAX: usize = 1 << 17;
 
-/// The rows and columns among which a further column must vary.
+/// Only so many rows and columns are searched for a further column whose values vary.
 const SAMPLE_ROWS: u64 = 1000;
 const SAMPLE_COLUMNS: usize = 40;
 
-/// In a list of results, at most one in so many rows repeats a name. In a log of games, far more do.
+/// In a list of results, at most one in so many rows repeats a name. In a log of games, far more
+/// do.
 const ROWS_PER_REPEAT_MIN: u64 = 8;
 
 /// Counts the different names among rows.
 #[derive(Debug, Default)]
 pub(crate) struct NameTally {
+    /// The hashes of the first `NAMES_MAX` different names.
     names: HashSet<u64>,
     rows: u64,
+    /// The number of rows whose name an earlier row has.
     repeats: u64,
     /// The first two names that repeat, each with the line where it does.
     examples: Vec<(u64, String)>,
@@ -39,6 +54,7 @@ impl NameTally {
     pub(crate) fn add(&mut self, line: u64, player: &str) {
         self.rows += 1;
         let is_new = match self.names.len() {
+            // The set is full, so the name is only looked up.
             NAMES_MAX => !self.names.contains(&hash(player)),
             _ => self.names.insert(hash(player)),
         };
@@ -52,12 +68,13 @@ impl NameTally {
         }
     }
 
-    /// Too many, if some repeat beyond the first [`NAMES_MAX`].
+    /// The number of different names. It is too high if a name repeats that came after the first
+    /// [`NAMES_MAX`], because such a name is not remembered.
     pub(crate) const fn players(&self) -> u64 {
         self.rows - self.repeats
     }
 
-    /// The first name that repeats, if nearly all occur once.
+    /// The line and the name of the first repeat, if nearly all names occur only once.
     pub(crate) fn rare_repeat(&self) -> Option<&(u64, String)> {
         let is_rare =
             self.repeats * ROWS_PER_REPEAT_MIN <= self.rows || (self.repeats == 1 && self.rows > 3);
@@ -72,7 +89,9 @@ impl NameTally {
         format!("{repeats} of {rows} rows {verb} a name from above ({})", examples.join(", "))
     }
 
-    /// What an import says before rows with further columns become one player.
+    /// The notice that rows with the same name count as one player. `None` if no name repeats, or
+    /// if the file has nothing else that could tell the rows apart. `accepted` is the number of
+    /// rows that were not refused.
     pub(crate) fn notice(
         &self,
         columns: &Columns,
@@ -82,6 +101,7 @@ impl NameTally {
         if self.repeats == 0 || !(census.has_further_columns() || columns.has_unlisted_keys) {
             return None;
         }
+        // Each answer is the player's columns with others added that tell more rows apart.
         let answers = census.completions(columns, &Vec::from_iter(columns.player_parts()));
         let advice = match &*census.offer_players(columns, &answers) {
             "" if columns.has_unlisted_keys || !columns.optional.is_empty() => {
@@ -102,16 +122,21 @@ impl NameTally {
 #[derive(Default)]
 pub(crate) struct Namesakes {
     tally: NameTally,
+    /// The first id that was seen with each name.
     ids: BTreeMap<u64, u64>,
-    /// The first line whose name is above with another id, or has too many names above to tell.
+    /// The first line whose name an earlier row has with another id. Or the line at which the names
+    /// became too many to compare their ids.
     id_conflict: Option<u64>,
-    /// In the order of [`Columns::neighbours`]: the cells that look like a name.
+    /// One for each of [`Columns::neighbours`], in that order.
     neighbours: Vec<Neighbour>,
-    /// The first value of each column, and whether a further column has another.
+    /// The first value of each column.
     first_values: Vec<u64>,
+    /// Whether a further column has more than one value.
     varies: bool,
 }
 
+/// The different players' names, the different cells of one neighbour, and their different pairs.
+/// Only rows in which that cell looks like a part of a name are counted.
 #[derive(Default)]
 struct Neighbour {
     names: BTreeSet<u64>,
@@ -132,17 +157,20 @@ impl Neighbour {
 
 impl Namesakes {
     pub(crate) fn observe(&mut self, Cells { row, record, .. }: &Cells, columns: &Columns) {
+        // A row with only a name and a score has nothing that could tell people apart.
         if !columns.may_have_namesakes || record.cells.len() < 3 {
             return;
         }
         let (line, player) = (row.line, &*row.player);
         self.tally.add(line, player);
+
         self.neighbours.resize_with(columns.neighbours.len(), Default::default);
         for (neighbour, at) in self.neighbours.iter_mut().zip(&columns.neighbours) {
             if may_complete_name(player, record.text(*at)) {
                 neighbour.add(player, record.text(*at));
             }
         }
+
         if self.tally.rows <= SAMPLE_ROWS {
             let taken = [Some(columns.player), Some(columns.score), columns.metadata];
             for (at, cell) in record.cells.iter().enumerate().take(SAMPLE_COLUMNS) {
@@ -154,6 +182,7 @@ impl Namesakes {
                 }
             }
         }
+
         let id = columns.id.map_or("", |at| record.text(at));
         if id.is_empty() || self.id_conflict.is_some() {
             return;
@@ -168,7 +197,8 @@ impl Namesakes {
         self.tally.repeats > 0
     }
 
-    /// Asks if rows with one name may be several people.
+    /// Fails with the question if rows with the same name may be several people. `is_sorted` says
+    /// whether the rows are in the order of their scores.
     pub(crate) fn check(
         &self,
         columns: &Columns,
@@ -183,6 +213,9 @@ impl Namesakes {
             (None, Some(line)) if are_repeats_suspect => line,
             (None, _) => return Ok(()),
         };
+
+        // Each answer is a list of columns that together would form the player. The id is only one
+        // answer among others, because it may number the rows and not the people.
         let mut answers = Vec::new();
         if self.id_conflict.is_some()
             && let Some(id) = columns.id
@@ -195,6 +228,7 @@ impl Namesakes {
             answers.extend(census.completions(columns, &full_name).into_iter().next());
         }
         answers.push(vec![columns.player]);
+
         let what = match first_repeat {
             Some(_) => self.tally.describe_repeats(),
             None => format!("there are more than {NAMES_MAX} names, whose ids cannot be compared"),
@@ -207,17 +241,19 @@ impl Namesakes {
         )
     }
 
-    /// The columns to join, if a neighbouring column has the rest of the names.
+    /// The two columns of the full name, first part first, if a neighbour has the rest of the name.
     fn full_name(&self, columns: &Columns) -> Option<Vec<usize>> {
         for (seen, &at) in self.neighbours.iter().zip(&columns.neighbours) {
             let tells_rows_apart = seen.pairs.len() > seen.names.len();
             if !tells_rows_apart {
                 continue;
             }
+            // The heading says so, as `Vorname` (first name) does beside `Name`.
             if columns.is_name_part(at) {
                 return Some(vec![at, columns.player]);
             }
-            // In a log of games, both players and tracks recur, in many combinations.
+            // The neighbour may instead be the track in a log of games. There both players and
+            // tracks recur in many combinations, so the pairs far outnumber either.
             let is_log = 3 * seen.names.len().max(seen.values.len()) <= 2 * seen.pairs.len();
             if !is_log {
                 return Some(vec![columns.player, at]);
@@ -226,16 +262,19 @@ impl Namesakes {
         None
     }
 
-    /// Whether each player should have one row. Equal ids show one person, and the heading `player` is ours for ids.
+    /// Whether the file looks like a list of results, in which each person has one row.
     fn is_result_list(&self, columns: &Columns, is_sorted: bool) -> bool {
         let is_ranking = is_sorted && columns.names.first().is_some_and(|it| is_rank(it));
+        // With ids, a repeat is the same person: a different id would be an `id_conflict`. The
+        // heading `player` is what an export writes above ids.
         let has_ids = !self.ids.is_empty()
             || columns.names.get(columns.player).is_some_and(|it| it == "player");
         (is_ranking || self.tally.rare_repeat().is_some()) && self.varies && !has_ids
     }
 }
 
-/// Whether a text is written as the name is, unlike a date, a level or a remark.
+/// Whether `text` could be another part of `name`: it begins with a letter, has no digits, and has
+/// capitals exactly if `name` has. A date, a level or a remark mostly fails this test.
 fn may_complete_name(name: &str, text: &str) -> bool {
     text.starts_with(char::is_alphabetic)
         && !text.contains(char::is_numeric)
@@ -246,7 +285,8 @@ fn hash(text: &str) -> u64 {
     xxh3_64(text.as_bytes())
 }
 
-/// No offer joins such a key, although it may be the only one that tells the rows apart.
+/// A sentence about the keys that some rows of a JSON file lack, or nothing if there are none. No
+/// answer includes such a key, although it may be the only one that tells the rows apart.
 fn describe_optional_keys(columns: &Columns) -> String {
     let keys = columns.optional.iter().take(LISTED_MAX).map(|&at| quoted(&columns.names[at]));
     match Vec::from_iter(keys).join(", ") {

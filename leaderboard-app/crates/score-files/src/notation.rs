@@ -1,5 +1,11 @@
-//! The notation of the column of scores. One notation holds for all its cells: [`ColumnShapes`] sees
-//! every cell before the first is read, and asks if the cells leave a choice.
+//! The *notation* of a column of scores: how its cells are to be read. `18:42` may have hours or
+//! minutes first. `+4.2` may be a score, or a *gap*, which is the distance to the *leader*, the
+//! winner in a row above.
+//!
+//! One notation holds for the whole column. In a first pass, [`ColumnShapes`] sees every cell and
+//! derives the notation, or asks the user if the cells leave a choice. In the second pass,
+//! [`Notation`] rewrites each cell in the *usual spelling*: a number, `m:ss` or `h:mm:ss`, perhaps
+//! with a fraction. All values here are in billionths of a point or of a second.
 
 use super::Cells;
 use super::clock::ClockTime;
@@ -13,31 +19,39 @@ pub(crate) use shapes::ColumnShapes;
 /// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
 const TIMES_RATIO_MAX: i128 = 10;
 
-/// Turns the cells of a column into the spelling that `number` reads.
+/// Rewrites the cells of a column in the usual spelling, which the module `number` parses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notation {
+    /// The units of the parts of a time, if the user has given them with `--times`.
     times: Option<Times>,
+    /// The user has said that gaps are added to the leader's score.
     adds_gaps: bool,
     pub has_times: bool,
+    /// The column has times such as `1.21.45`.
     has_dotted_times: bool,
-    /// The column has signs, so `E` is golf's even par.
+    /// The column has signs, so `E` is golf's even par, which is 0.
     has_signs: bool,
-    /// Up to this size, a time such as `1:02:00` has real hours.
+    /// A spreadsheet turns a typed `18:42` into `18:42:00`, and `--times m:s` undoes that. But up
+    /// to this length, a time that ends in `:00` is taken to have real hours, and is left as it is.
     real_time_max: i128,
-    /// From this size on, `12:45` has seconds and hundredths.
+    /// With `--times m:s:f`, `12:45` is 12.45 seconds if its seconds are at least this. `None` if
+    /// all times of two parts are refused.
     seconds_min: Option<i128>,
-    /// A number does not count seconds: `19.05` is a time, and `19` has no unit.
+    /// A plain number is not a count of seconds: `19.05` means `19:05`, and `19` is refused.
     numbers_are_clocks: bool,
-    /// If gaps have no sign: up to this size, a time is a gap whatever is above it.
+    /// `Some` if the column writes gaps without a plus sign. A time up to this length is then a
+    /// gap, whatever the leader's time is.
     unsigned_gap_max: Option<i128>,
-    /// The score to which gaps are added.
+    /// The score to which gaps are added: the latest one that was no gap.
     leader: Option<i128>,
-    /// A refused row below the leader may have begun another race.
+    /// A refused row below the leader may be the winner of another race, so the gaps that follow
+    /// it are refused too.
     is_leader_unclear: bool,
 }
 
 impl Notation {
-    /// Respells the score, so that it means the same alone, as in a list of refused rows.
+    /// Rewrites the row's score so that it means the same without its column. It may end up in a
+    /// list of refused rows, which is imported later. An error is the reason to refuse the row.
     pub(crate) fn respell(&mut self, cells: &mut Cells) -> Result<(), &'static str> {
         let (is_gap, text) = split_plus(&cells.row.score);
         if self.times != Some(Times::MinutesSecondsFraction)
@@ -47,6 +61,7 @@ impl Notation {
                 "the time may begin with days or end in hundredths: write it as in 24:36:02 or 1:00:36.02",
             );
         }
+
         let usual = match (self.times, two_parts(text, ':')) {
             (Some(Times::MinutesSecondsFraction), Some((seconds, hundredths))) => {
                 let is_seconds = match self.seconds_min {
@@ -62,6 +77,7 @@ impl Notation {
                 }
                 Some(format!("{seconds}.{hundredths}"))
             }
+            // A gap such as `+4.25` counts seconds, even where `19.05` means `19:05`.
             _ if is_gap => {
                 Self { numbers_are_clocks: false, ..*self }.usual_spelling(text, &cells.kind)
             }
@@ -75,6 +91,7 @@ impl Notation {
             cells.row.score = usual;
             cells.mark = Some(DecimalMark::Point);
         }
+
         if self.adds_gaps
             && let Ok(value) = number::billionths(split_plus(&cells.row.score).1, cells.mark)
             && let Some(leader) = self.leader_of(value, is_gap)?
@@ -85,7 +102,8 @@ impl Notation {
         Ok(())
     }
 
-    /// The score to which a gap is added. Any other score becomes the leader.
+    /// If `value` is a gap, returns the leader's score to add to it. Otherwise `value` becomes the
+    /// leader, and the result is `None`. `has_plus` says whether it was written with a plus sign.
     fn leader_of(&mut self, value: i128, has_plus: bool) -> Result<Option<i128>, &'static str> {
         let leader = self.leader.unwrap_or_default();
         let is_unsigned_gap = match self.unsigned_gap_max {
@@ -98,7 +116,9 @@ impl Notation {
             }
             return Ok(Some(leader));
         }
-        // The winners of several classes have similar times.
+
+        // A file may have several classes, each with its winner, but winners have similar times.
+        // Where gaps have no sign, a time below two thirds of the leader's could be either.
         self.is_leader_unclear = self.unsigned_gap_max.is_some() && 3 * value < 2 * leader;
         if self.is_leader_unclear {
             return Err(
@@ -109,11 +129,13 @@ impl Notation {
         Ok(None)
     }
 
-    /// `None` if the text needs no other spelling.
+    /// The text in the usual spelling. `None` if it needs no change.
     fn usual_spelling(&self, text: &str, kind: &CellKind) -> Option<String> {
+        // A time of three or four parts.
         if let Some(clock) = ClockTime::parse(text) {
             let as_written = clock.with_seconds_last();
-            // A real 1:02:00 is near the other times. A mistaken one is 60 times as long.
+            // A real `1:02:00` is near the other times of the column. One that a spreadsheet has
+            // made of a typed `1:02` is 60 times as long, or is in a cell that shows no seconds.
             let is_real = |time| *kind != CellKind::HoursAndMinutes && time <= self.real_time_max;
             return Some(match self.times {
                 _ if !clock.is_ambiguous => clock.with_fraction_last(),
@@ -127,6 +149,8 @@ impl Notation {
                 _ => as_written,
             });
         }
+
+        // Whether a point separates the two parts of a time here, so that `18.40` means `18:40`.
         let is_dotted = match self.times {
             _ if text.contains(':') => false,
             Some(Times::HoursMinutesSeconds) => self.has_dotted_times,
@@ -135,7 +159,7 @@ impl Notation {
             }
             _ => false,
         };
-        // A number in a sheet has lost the last zero of 18.40.
+        // A spreadsheet stores `18.40` as the number 18.4, so the last zero has to be put back.
         let padded = if is_dotted && matches!(kind, CellKind::Number { .. }) {
             text.parse::<f64>().ok().map(|it| format!("{it:.2}"))
         } else {
@@ -153,11 +177,13 @@ impl Notation {
     }
 }
 
+/// Splits a text such as `18:42`, which has two characters after its first separator.
 fn two_parts(text: &str, separator: char) -> Option<(&str, &str)> {
     text.split_once(separator).filter(|(_, last)| last.len() == 2)
 }
 
-/// Takes off the plus sign, and the unit of a gap such as `+4.2s`.
+/// Returns whether the text has a plus sign, and the text without it. A gap such as `+4.2s` also
+/// loses its unit.
 fn split_plus(text: &str) -> (bool, &str) {
     let text = text.trim();
     match text.strip_prefix('+') {

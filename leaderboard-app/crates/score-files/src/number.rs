@@ -1,4 +1,6 @@
-//! Scores as people and spreadsheets write them.
+//! Parses scores as people and spreadsheets write them: `1,234.5`, `1.234,5`, `(12)`, `1.25E7` or
+//! `1:23.456`. A board stores integers, so a score is multiplied by a *scale*, a power of ten. This
+//! is done on the decimal digits, without floating point, so that it is exact.
 
 use std::fmt;
 use std::str::FromStr;
@@ -41,7 +43,8 @@ pub enum DecimalMark {
 pub struct Scale(pub(crate) u8);
 
 impl Scale {
-    /// The factor between scores as a board shows them and as it stores them, if its rules have one.
+    /// The factor between scores as a board shows them and as it stores them. `None` for a board of
+    /// plain whole numbers.
     pub fn of_board(format: ScoreFormat, decimals: u8) -> Option<Self> {
         (decimals > 0 || format == ScoreFormat::Time).then_some(Self(decimals.min(9)))
     }
@@ -81,7 +84,7 @@ pub(crate) enum NumberError {
     NotWhole,
     #[error("the score is beyond \u{b1}9007199254740991")]
     TooLarge,
-    /// It has two meanings.
+    /// As `1.234` is, if the decimal mark is not known.
     #[error("it can mean a thousand and more, or a fraction")]
     Ambiguous,
 }
@@ -97,7 +100,7 @@ pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, Numb
 pub(crate) fn is_number(text: &str) -> bool {
     text.contains(char::is_numeric)
         && (parse(text, None) != Err(NotANumber)
-        // 12.03.26 is more often a date.
+        // A text such as `12.03.26` is more often a date than a time.
         || ClockTime::parse(text).is_some_and(|it| !(it.is_dotted && it.is_ambiguous))
         || expand_vulgar_fraction(text).is_some())
 }
@@ -150,6 +153,7 @@ fn seconds(time: &str) -> Option<String> {
     let (clock, fraction) = time.split_once(['.', ',']).unwrap_or((time, ""));
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let mut seconds = 0;
+    // A time has at most three parts, and each after the first is `00` to `59`.
     for (at, part) in clock.split(':').enumerate() {
         if at >= 3 || !is_digits(part) {
             return None;
@@ -163,7 +167,8 @@ fn seconds(time: &str) -> Option<String> {
     if is_digits(fraction) { Some(format!("{seconds}.{fraction}")) } else { None }
 }
 
-/// Parses a score and multiplies it. Without a scale, no time is whole, because it has no unit.
+/// Parses a score and multiplies it by the scale. Without a scale, every time is `NotWhole`, even
+/// `1:00`, because nothing says in which unit the board would store it.
 pub(crate) fn parse_scaled(
     text: &str,
     mark: Option<DecimalMark>,
@@ -174,24 +179,29 @@ pub(crate) fn parse_scaled(
     i64::try_from(product).ok().and_then(Score::new).ok_or(TooLarge)
 }
 
-/// The product has at most 25 digits: any score in billionths, with room for sums.
+/// Parses a number or a time, and multiplies it by the scale. The product may have 25 digits. That
+/// holds any score in billionths, and leaves room in an `i128` for sums of them.
 fn multiply(
     text: &str,
     mark: Option<DecimalMark>,
     scale: Option<Scale>,
     rounding: Rounding,
 ) -> Result<i128, NumberError> {
+    // Most scores are plain integers.
     if let Some(plain) = text.parse::<i64>().ok().and_then(Score::new) {
         return Ok(i128::from(plain.get()) * 10_i128.pow(scale.map_or(0, |it| it.0.into())));
     }
+
     let text: String = text.trim().chars().map(fold_to_ascii).collect();
     let (is_negative, digits) = split_sign(text.trim());
+    // A time becomes its number of seconds, and is then parsed like any other number.
     let time = if digits.contains(':') { Some(seconds(digits).ok_or(NotANumber)?) } else { None };
     let (digits, mark) = match &time {
         Some(_) if scale.is_none() => return Err(NotWhole),
         Some(seconds) => (&**seconds, Some(DecimalMark::Point)),
         None => (digits, mark),
     };
+
     let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
         None => (digits, None),
         Some((mantissa, exponent)) => {
@@ -204,28 +214,35 @@ fn multiply(
     if digits.is_empty() {
         return Err(NotANumber);
     }
+
+    // `digits` has lost its decimal mark, which takes one power of ten for each decimal.
     let exponent = exponent.unwrap_or(0) + scale.map_or(0, |scale| i32::from(scale.0));
     let zeros = exponent - i32::try_from(fraction.len()).map_err(|_| NotANumber)?;
     let number = shift(digits.trim_start_matches('0'), zeros, rounding)?;
     Ok(if is_negative { -number } else { number })
 }
 
-/// Significant digits times a power of ten.
+/// `digits` times 10 to the power of `exponent`, as an integer. `digits` has no leading zeros. With
+/// a negative exponent, the last digits become decimals, which `rounding` may allow to drop.
 fn shift(digits: &str, exponent: i32, rounding: Rounding) -> Result<i128, NumberError> {
     if digits.is_empty() {
         return Ok(0);
     }
+    // The number of digits before the decimal mark. It would be negative for a value such as 0.05.
     let whole_digits = digits.len().checked_add_signed(exponent as isize);
     let is_below_a_tenth = whole_digits.is_none();
     let whole_digits = whole_digits.unwrap_or(0);
     if whole_digits > 25 {
         return Err(TooLarge);
     }
+
     let (kept, dropped) = digits.split_at(whole_digits.min(digits.len()));
     let has_only = |digit: char, text: &str| text.chars().all(|it| it == digit);
     let may_drop = match rounding {
         Rounding::Never => false,
         Rounding::OfDoubles => {
+            // A double's error begins after its reliable digits. If the decimals up to there are
+            // all zeros or all nines, a whole number was meant.
             let reliable_decimals = digits.get(kept.len()..DOUBLE_DIGITS).unwrap_or_default();
             !is_below_a_tenth
                 && digits.len() > DOUBLE_DIGITS
@@ -237,6 +254,8 @@ fn shift(digits: &str, exponent: i32, rounding: Rounding) -> Result<i128, Number
     if !may_drop && !has_only('0', dropped) {
         return Err(NotWhole);
     }
+
+    // The comparison of texts tells whether the first dropped digit is 5 or more.
     let carry = i128::from(!is_below_a_tenth && dropped >= "5");
     Ok((kept.parse().unwrap_or(0) + carry) * 10_i128.pow(exponent.max(0).unsigned_abs()))
 }
@@ -252,14 +271,16 @@ fn fold_to_ascii(character: char) -> char {
         '＋' => '+',
         '，' => ',',
         '．' => '.',
-        // Thousands in Switzerland, in Arabic, and in most of Europe.
+        // Separators of thousands: in Switzerland, in Arabic and in code. Much of Europe has
+        // spaces.
         '’' | '\u{66c}' | '_' => '\'',
         character if character.is_whitespace() => ' ',
         character => character,
     }
 }
 
-/// Takes off the sign, also where accountants write it: `(12)` and `12-`.
+/// Returns whether a number is negative, and the number without its sign. It also knows the ways in
+/// which accountants write a negative number: `(12)` and `12-`.
 fn split_sign(text: &str) -> (bool, &str) {
     let in_brackets = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
     let after =
@@ -270,13 +291,15 @@ fn split_sign(text: &str) -> (bool, &str) {
     (false, text.trim_prefix('+').trim_start())
 }
 
-/// Splits a number into the digits before and after its decimal mark.
+/// Splits a number into the digits before and after its decimal mark, and drops the separators of
+/// thousands. `mark` is the file's decimal mark, if that is known.
 fn split_at_decimal_mark(
     text: &str,
     mark: Option<DecimalMark>,
     has_exponent: bool,
 ) -> Result<(String, &str), NumberError> {
     let is_mark = |c: char| c == ',' || c == '.';
+    // The offset of the decimal mark. Only the last point or comma can be one.
     let decimal = match text.rfind(is_mark) {
         None => None,
         Some(at) => {
@@ -290,10 +313,12 @@ fn split_at_decimal_mark(
                 && !before.starts_with('0')
                 && before.bytes().all(|byte| byte.is_ascii_digit());
             match mark {
+                // A mark that repeats separates thousands.
                 _ if count > 1 => None,
                 Some(DecimalMark::Point) if last_mark == '.' => Some(at),
                 Some(DecimalMark::Comma) if last_mark == ',' => Some(at),
                 Some(_) => None,
+                // As in `1,234.567`, `1.234e3` and `12.5`.
                 None if has_other || has_exponent || !could_be_thousands => Some(at),
                 None => return Err(Ambiguous),
             }
@@ -306,13 +331,15 @@ fn split_at_decimal_mark(
     if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(NotANumber);
     }
+
     let Some(separator) = whole.chars().find(|c| !c.is_ascii_digit()) else {
         return Ok((whole.to_owned(), fraction));
     };
     if !matches!(separator, ',' | '.' | ' ' | '\'') {
         return Err(NotANumber);
     }
-    // In India, only the last group has three digits.
+    // Groups have three digits, as in `12,500,000`. In India, those in the middle have two, as in
+    // `1,25,00,000`.
     let groups: Vec<&str> = whole.split(separator).collect();
     let are_digits = groups.iter().all(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
     let (first, last) = (groups[0].len(), groups[groups.len() - 1].len());

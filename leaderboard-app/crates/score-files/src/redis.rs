@@ -1,5 +1,5 @@
-//! The output of `redis-cli zrange KEY 0 -1 withscores`: a player and a score by turns. In a terminal,
-//! each has a number before it, and texts are in quotes.
+//! Reads the output of `redis-cli zrange KEY 0 -1 withscores`. Its lines, called *items* here, are
+//! a player and a score by turns.
 
 use std::io::Read;
 
@@ -9,19 +9,20 @@ use super::{BadRow, Cells, RowError, fatal_error, headings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RedisLayout {
+    /// Written to a pipe or a file: each line is the bare item, such as `alice`.
     Piped,
-    /// With numbers and quotes.
+    /// Copied from a terminal: the items are numbered and quoted, as in `1) "alice"`.
     Terminal,
 }
 
 impl RedisLayout {
-    /// Recognises the output by its first lines. If it `is_told` that it is one, a player may also
-    /// be called like the column of a table.
+    /// Recognises the output by `head`, the beginning of a file. A first line such as `name` is
+    /// taken for the heading of a table, unless the user has given the format as Redis.
     pub(crate) fn detect(head: &[u8], is_format_given: bool) -> Option<Self> {
         let head = String::from_utf8_lossy(head);
         let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
         let lines: Vec<&str> = lines.take(50).collect();
-        // The command itself may have been copied too.
+        // The first item need not be in the first line: the command may have been copied too.
         if lines
             .iter()
             .take(3)
@@ -29,6 +30,8 @@ impl RedisLayout {
         {
             return Some(Self::Terminal);
         }
+
+        // Redis prints infinite scores as `inf` and `-inf`.
         let is_number = |line: &str| {
             line.ends_with("inf")
                 || line.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e'))
@@ -41,8 +44,9 @@ impl RedisLayout {
         if is_piped { Some(Self::Piped) } else { None }
     }
 
-    /// Whether the first names are numbers too, apart from what may be a title, and nothing says
-    /// that scores are among them.
+    /// Whether the file may be a mere list of numbers, and no pairs of a player and a score. That
+    /// is so if the items in the places of the first players are numbers too, and nothing in `head`
+    /// shows that Redis has added scores.
     pub(crate) fn has_only_numbers(self, head: &[u8]) -> bool {
         let head = String::from_utf8_lossy(head).to_lowercase();
         let items = head.split(['\r', '\n']).filter_map(|line| match self {
@@ -51,6 +55,7 @@ impl RedisLayout {
         });
         let names: Vec<&str> = items.step_by(2).take(25).collect();
         let mentions_scores = head.contains("(double)") || head.contains("withscores");
+        // The first item may be a title above the numbers, so it is skipped unless it is alone.
         let title_lines = usize::from(names.len() > 1);
         !mentions_scores && names.iter().skip(title_lines).all(|it| number::is_number(it))
     }
@@ -61,7 +66,8 @@ impl RedisLayout {
         text: &mut TextReader<R>,
     ) -> Result<Option<Cells>, RowError> {
         let Some((line, player, after_gap)) = self.next_item(text)? else { return Ok(None) };
-        // An empty line may also separate two outputs.
+        // An empty line is a player with an empty name, or separates two outputs. If a number
+        // follows, both are possible, and a wrong guess would swap all later players and scores.
         if after_gap
             && number::parse(&player, Some(DecimalMark::Point)) != Err(NumberError::NotANumber)
         {
@@ -82,13 +88,15 @@ impl RedisLayout {
                 format!("here should be the score of {player:?}, added by `withscores`"),
             );
         }
-        // Redis prints no spaces around a score. If there are some, those around the name are not its own either.
+        // Redis prints no spaces around a score. If there are some, they were added later, and so
+        // were any spaces around the name.
         let player = if score.trim() == score { player } else { player.trim().to_owned() };
         let row = BadRow { line, player, score, ..BadRow::default() };
         Ok(Some(Cells { row, mark: Some(DecimalMark::Point), ..Cells::default() }))
     }
 
-    /// The next player or score, its line, and whether that follows an empty one in a pipe.
+    /// Returns the next item's line number, its text, and whether an empty line was skipped before
+    /// it. Empty lines are reported only for the `Piped` layout.
     fn next_item<R: Read>(
         self,
         text: &mut TextReader<R>,
@@ -121,6 +129,7 @@ fn strip_list_numbers(line: &str) -> Option<&str> {
     Some(item.trim())
 }
 
+/// The text after one number such as `12) `. `None` if it does not begin with one.
 fn strip_list_number(text: &str) -> Option<&str> {
     let text = text.trim_start();
     if !text.starts_with(|c: char| c.is_ascii_digit()) {
@@ -143,6 +152,7 @@ fn unquote(line: u64, item: &str) -> Result<String, RowError> {
             Some(b'n') => b'\n',
             Some(b'r') => b'\r',
             Some(b't') => b'\t',
+            // The ASCII codes of the bell and the backspace.
             Some(b'a') => 7,
             Some(b'b') => 8,
             Some(b'x') => {

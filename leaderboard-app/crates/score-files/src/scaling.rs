@@ -1,7 +1,10 @@
-//! The stored score for a cell, or the question about its unit.
+//! Turns a cell into the integer that a board stores, by multiplying it with the *scale*, a power
+//! of ten. A `Scale` holds its number of decimals: `Scale(2)` is 100. If the product is not whole,
+//! the import stops with advice.
 //!
-//! A board remembers its decimals, but not the `--scale` of an import. So the advice for more
-//! precision is always a rule of the board: a later file could otherwise count in another unit.
+//! A board remembers its number of decimals, but not the `--scale` of an import. So the advice for
+//! more precision is always to change the board's rules, never to give `--scale`. Otherwise a later
+//! file could count in another unit.
 
 use leaderboard_app_ops::advice;
 use leaderboard_app_ops::advice::Argument::{Flag, Named, Positional};
@@ -11,11 +14,14 @@ use super::number::{self, DecimalMark, NumberError, Rounding, Scale};
 use super::options::Options;
 use super::{BadRow, RowError, fatal_error, quoted};
 
-/// The advice for a score that no board can hold without rounding.
+/// The scale that is advised for a score that no board can hold without rounding.
 const THOUSANDTHS: Scale = Scale(3);
 
-/// The score of a row. A fraction stops the file: if only the whole numbers counted, the
-/// others would follow in another unit.
+/// The stored score of a row. A text that is no score refuses only its row, but a score with too
+/// many decimals stops the whole import. If only that row were refused, the user would import it
+/// later with a scale, and so in another unit than the rest.
+///
+/// `BadRow` is the type of any row as the file has it, also of a good one.
 pub(crate) fn read_score(
     row: &BadRow,
     mark: Option<DecimalMark>,
@@ -25,6 +31,7 @@ pub(crate) fn read_score(
     let is_time = text.contains(':');
     let rounding = if options.round { Rounding::Nearest } else { Rounding::OfDoubles };
     let parse = |scale| number::parse_scaled(text, mark, scale, rounding);
+    // The smallest scale that holds this score, and also the file's score with the most decimals.
     let needed_scale = || {
         let own = (0..=9).map(Scale).find(|scale| parse(Some(*scale)).is_ok())?;
         match options.finest_scale {
@@ -47,7 +54,8 @@ pub(crate) fn read_score(
             }
         }
         (Err(NumberError::NotWhole), Some(scale)) if scale.0 > 0 => {
-            // The unit of the scores that a board has is known only if it is the board's own.
+            // Advice to add decimals needs the unit of the scores that the board has already. That
+            // unit is known only if this import's scale is the board's own.
             let is_unit_known = !options.board_has_scores || options.board_scale == Some(scale);
             match needed_scale() {
                 Some(needed) if is_unit_known => format!(
@@ -58,16 +66,18 @@ pub(crate) fn read_score(
                 _ => format!("has too many decimals: use --round to keep {}", scale.0),
             }
         }
+        // What is left includes a fraction with `--scale 1`, by which the user refuses such rows.
         (Err(_), _) if text.is_empty() => return row.clone().reject("the score is missing"),
         (Err(error), _) => return row.clone().reject(&error.to_string()),
     };
     fatal_error(row.line, format!("{} {why}", quoted(text)))
 }
 
-/// The way to a board that holds scores of this scale.
+/// The advice, with commands, on how to get a board that holds scores of the `needed` scale.
 fn advise_rules(needed: Scale, is_time: bool, options: &Options) -> String {
     let board = options.board_name.as_deref().unwrap_or("BOARD");
     let decimals_now = options.board_scale.map_or(0, |scale| scale.0);
+    // The command that gives the board `name` these decimals. `like` is a board to copy rules from.
     let set_rules = |name: &str, like: Option<&str>| {
         let mut arguments = vec![Positional(&name)];
         arguments.extend(like.as_ref().map(|board| Named("--like", board)));
@@ -78,10 +88,12 @@ fn advise_rules(needed: Scale, is_time: bool, options: &Options) -> String {
         advice::command("leaderboard boards set", &arguments)
     };
 
+    // A board with scores keeps its decimals, so more decimals take a new board.
     let mut advice = if options.board_has_scores && needed.0 > decimals_now {
         let create = set_rules("NEW", Some(board));
         let factor = Scale(needed.0 - decimals_now);
-        // An export has the totals of all time, which would otherwise count in the open seasons too.
+        // An export has the scores of all time. Without `--all-time-only`, they would count in the
+        // open seasons too.
         let flags = [Named("--scale", &factor), Flag("--all-time-only")];
         let operands = [Positional(&"NEW"), Positional(&"EXPORT")];
         let copy = advice::command("leaderboard import", &[flags, operands].concat());

@@ -1,5 +1,13 @@
-//! Rows that sum up other rows: totals, subtotals and averages. Arithmetic finds them in any
-//! language. A score can equal a sum by chance, so a short or round sum needs a second sign.
+//! Finds the rows of an imported file that sum up other rows, so that they do not become players.
+//! Totals, subtotals and averages are all called *totals* here.
+//!
+//! They are found by arithmetic, which works in any language. But a player's score can equal a sum
+//! by chance, so a sum of few or round scores needs a second sign. One sign is the row's name: a
+//! *label* is exactly a word such as `Total`, and a *caption* is looser, such as `Team A total` or
+//! any name that ends in a colon. Another sign is an empty cell that the players' rows have filled.
+//!
+//! `observe` sees each row, and keeps the suspects as *candidates*. Then `lines` decides. Scores
+//! are in billionths.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +17,7 @@ use super::{Cells, RowError, fatal_error, quoted};
 mod sum;
 use sum::Sum;
 
-/// The reason for refusing such a row. It marks the row in a list of refused rows.
+/// The reason for refusing a total. In a list of refused rows, it also marks the row as a total.
 pub(crate) const TOTAL: &str = "it sums up other rows; if it is a player, delete this reason";
 
 /// How many such rows a message names.
@@ -18,17 +26,22 @@ pub(crate) const NAMED_MAX: usize = 10;
 /// Maximum number of rows that are remembered as possible totals.
 const CANDIDATES_MAX: usize = 1 << 16;
 
-/// Whether a name settles that a matching row is a total. Exports put such names in quotes.
+/// Whether a name is a label, which settles that a row whose score matches a sum is a total. An
+/// export puts a player of such a name in quotes.
 pub(crate) fn is_total_label(name: &str) -> bool {
     let labels = ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "suma"];
     labels.iter().any(|label| label.eq_ignore_ascii_case(name.trim_end_matches(':')))
 }
 
+/// How sure it is that a row is a total.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TotalsVerdict {
-    /// Likely if it is the last row, or the file has more such rows.
+    /// Counts as `Likely` if the file ends with a candidate, or has several. Otherwise it is
+    /// dropped.
     Possible,
+    /// The user has to say whether it is a total.
     Likely,
+    /// It is taken for a total without a question.
     Certain,
 }
 
@@ -49,21 +62,27 @@ impl Candidate {
 #[derive(Default)]
 pub(crate) struct Totals {
     candidates: Vec<Candidate>,
-    /// The first row, and its score.
+    /// The first row that is no candidate, and its score. It may be a total above the players,
+    /// which shows only at the end.
     first: Option<(Cells, i128)>,
+    /// The sum of all rows, with the candidates.
     all: Sum,
-    /// Of the rows that are no candidates: all, and those since a candidate.
+    /// The sum of the rows that are no candidates.
     players: Sum,
+    /// The sum of the rows since the latest candidate, which a subtotal would match.
     group: Sum,
+    /// `players` without the `first` row.
     after_first: Sum,
-    /// The columns that are empty for some player after the first, as bits.
+    /// The columns that are empty for some player after the first, as bits like `Cells::filled`.
     ever_empty: u64,
+    /// The score of the latest row.
     previous: Option<i128>,
-    /// Whether the latest row is the sum of all rows above it, and of more than the candidates leave.
+    /// Whether the latest row matches the sum above it only if the candidates are counted too.
     sums_up_candidates: bool,
+    /// Whether a score was ever higher, and ever lower, than the one before it.
     rises: bool,
     falls: bool,
-    /// A row is missing from the sums.
+    /// A row is missing from the sums, so a real total may not match them.
     pub has_unreadable: bool,
 }
 
@@ -73,23 +92,31 @@ impl Totals {
         self.previous = Some(score);
         self.rises |= score > previous;
         self.falls |= score < previous;
+
+        // The columns that every player so far has filled, as bits.
         let usual = match &self.first {
             Some((first, _)) => first.filled & !self.ever_empty,
             None => 0,
         };
+        // The sum that the score matches, if any. Its `terms` are its scores other than 0.
         let sum = [&self.players, &self.group, &self.all].into_iter().find(|it| it.equals(score));
         let follows_total = self.group.rows == 0 && !self.candidates.is_empty();
         let is_above_all = self.players.terms > 1 && score > self.players.max;
         let verdict = match sum {
+            // A label, with a sum that matches or cannot be checked.
             _ if cells.has_total_label && (sum.is_some() || self.has_unreadable) => {
                 Some(TotalsVerdict::Certain)
             }
+            // A sum right below a candidate, as a grand total is below the last subtotal.
             Some(sum) if sum.terms > 1 && follows_total => {
                 Some(judge(cells, sum, usual).unwrap_or(TotalsVerdict::Possible))
             }
+            // Any other sum, unless the row merely ties with the row above.
             Some(sum) if sum.terms > 1 && score != previous => judge(cells, sum, usual),
+            // No exact sum, but more than any player has.
             _ if cells.has_total_label && is_above_all => Some(TotalsVerdict::Likely),
             _ if is_above_all && self.players.nearly_equals(score) => Some(TotalsVerdict::Possible),
+            // An average, or the subtotal of a group with a single score.
             _ => {
                 let is_subtotal = self.group.terms == 1 && self.group.value == score;
                 let is_mean = self.players.has_mean(score);
@@ -98,6 +125,7 @@ impl Totals {
                 if is_likely { Some(TotalsVerdict::Likely) } else { None }
             }
         };
+
         self.sums_up_candidates =
             self.all.equals(score) && !self.players.equals(score) && !follows_total;
         self.all.add(score);
@@ -122,7 +150,9 @@ impl Totals {
         !(self.rises && self.falls)
     }
 
-    /// The lines of the totals. A file that this program `may_have_written` raises no question.
+    /// The line numbers of the totals. `choice` is the user's `--totals`. Without one, this fails
+    /// with a question if some candidate is not certain. But if this program `may_have_written` the
+    /// file, as an export, such candidates are taken for players.
     pub(crate) fn lines(
         mut self,
         choice: Option<Inclusion>,
@@ -130,18 +160,22 @@ impl Totals {
     ) -> Result<BTreeSet<u64>, RowError> {
         let ends_with_total = self.group.rows == 0 && !self.candidates.is_empty();
         if ends_with_total && self.sums_up_candidates {
-            // The total shows that the others are players, unless their names say otherwise.
+            // The last row has counted the earlier candidates, so they are players, unless their
+            // names say otherwise.
             let last = self.candidates.pop();
             self.candidates
                 .retain(|it| it.verdict == TotalsVerdict::Certain || has_caption(&it.name));
             self.candidates.extend(last);
         }
+
+        // The weakest verdict that counts.
         let least = match choice {
             Some(Inclusion::Keep) => return Ok(BTreeSet::new()),
             None if may_have_written => TotalsVerdict::Certain,
             _ if ends_with_total || self.candidates.len() > 1 => TotalsVerdict::Possible,
             _ => TotalsVerdict::Likely,
         };
+        // A total may also be above the rows that it sums up.
         if let Some((first, score)) = &self.first
             && self.after_first.terms > 1
             && self.after_first.equals(*score)
@@ -150,6 +184,7 @@ impl Totals {
             self.candidates.insert(0, Candidate::new(first, verdict));
         }
         self.candidates.retain(|it| it.verdict >= least);
+
         let unsure: Vec<_> =
             self.candidates.iter().filter(|it| it.verdict < TotalsVerdict::Certain).collect();
         if let (Some(first), None) = (unsure.first(), choice) {
@@ -165,8 +200,11 @@ impl Totals {
     }
 }
 
-/// Judges a row whose score equals the sum; `None` if that is chance. A row stands out by a caption, or
-/// if it lacks one of the `usual` cells, such as a rank.
+/// Judges a row whose score equals `sum`. `None` if the match is taken for chance. There are two
+/// signs of a total. The sum may be *distinctive*, which means unlikely to be met by chance. And
+/// the row may stand out, by a caption or by an empty cell in one of the `usual` columns, such as
+/// the rank. `usual` has a bit for each column that all players have filled. Its bit 0 stands for
+/// "no blank line above", so a blank line also makes a row stand out.
 fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Option<TotalsVerdict> {
     let has_caption = has_caption(&cells.row.player);
     let lacks_usual_cell = usual & !cells.filled != 0;
@@ -175,6 +213,7 @@ fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Option<TotalsVerdict> {
         _ if cells.row.player.is_empty() => Some(TotalsVerdict::Certain),
         (false, false) => None,
         (true, true) => Some(TotalsVerdict::Likely),
+        // Only one of the two signs is left.
         _ if sum.terms > 2 || has_caption => Some(TotalsVerdict::Likely),
         _ => Some(TotalsVerdict::Possible),
     }

@@ -1,4 +1,8 @@
-//! A sheet of an Excel workbook, with typed cells.
+//! Reads one sheet of an Excel workbook into memory, and hands out its rows as *records* of typed
+//! cells. The crate `calamine` gives the values. `Structure` reads the rest from the XML: number
+//! formats, formulas, and hidden and merged cells.
+//!
+//! A small workbook can unpack to a huge sheet, so each step checks a limit on its size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
@@ -20,9 +24,10 @@ use fingerprint::Fingerprint;
 use package::{Package, PackageFault, too_large};
 use structure::{COLUMNS_MAX, CellPosition, ROWS_MAX, Structure};
 
-/// Maximum bytes of the unpacked parts of a workbook, and of the text of its sheet. Its typed cells
-/// may take three times as much.
+/// Maximum bytes of the unpacked parts of a workbook, and also of the text of its sheet. The typed
+/// cells in memory may take three times as much.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
+/// How many sheets are searched for cells, and are offered to the user.
 const SHEETS_MAX: usize = 64;
 
 /// A sheet of an `.xlsx` workbook, in memory.
@@ -30,9 +35,9 @@ const SHEETS_MAX: usize = 64;
 #[non_exhaustive]
 pub struct Sheet {
     pub(crate) name: String,
-    /// In order, and without the empty ones, which may be billions.
+    /// The cells, by row and then by column. The empty ones are left out: they may be billions.
     cells: Vec<(CellPosition, Cell)>,
-    /// By column and first row: the cells that are merged downwards, with their last rows.
+    /// The cells that are merged with those below them: column → first row → (last row, cell).
     merged: BTreeMap<u32, BTreeMap<u32, (u32, Cell)>>,
     structure: Structure,
     fingerprint: Fingerprint,
@@ -61,10 +66,13 @@ impl Sheet {
         Package::open(&mut file)?.check_unpacked_size(limit)?;
         let (name, width) = choose_sheet(&mut Xlsx::new(&mut file)?, wanted)?;
         let structure = Structure::read(&mut Package::open(&mut file)?, &name)?;
+
         let mut workbook = Xlsx::new(file)?;
         let mut reader = workbook.worksheet_cells_reader(&name)?;
         let (mut cells, mut fingerprint) = (Vec::new(), Fingerprint::new(width, limit));
         let mut bytes_left = 3 * limit;
+        // A formula's stored result of 0 may be a mere placeholder. It is believed only in a column
+        // that shows other signs of real values. `zero_results` has indexes into `cells`.
         let mut calculated_columns = BTreeSet::new();
         let mut zero_results = Vec::new();
         let mut merged = BTreeMap::<_, BTreeMap<_, _>>::new();
@@ -75,19 +83,21 @@ impl Sheet {
             cell.is_aggregate = structure.is_aggregate(at);
             match value {
                 DataRef::Float(_) | DataRef::DateTime(_) if !structure.has_formula(at) => {
-                    // Beside typed scores, a result of 0 is plausible.
+                    // Beside numbers that were typed in, a result of 0 is plausible.
                     if !structure.needs_calculation {
                         calculated_columns.insert(column);
                     }
                 }
                 _ if !structure.has_formula(at) => {}
-                // The search for the header is to take it for a number.
+                // A formula without a result. It gets the text of a number, so that the search for
+                // the header does not take its row for headings.
                 DataRef::Empty => {
                     cell.text = "0".to_owned();
                     cell.kind = CellKind::Uncalculated;
                 }
                 DataRef::Float(0.0) => zero_results.push(cells.len()),
                 DataRef::DateTime(time) if time.as_f64() == 0.0 => zero_results.push(cells.len()),
+                // Any other result shows that its column was calculated, unless it is a total.
                 _ if cell.is_aggregate => {}
                 _ => {
                     calculated_columns.insert(column);
@@ -96,6 +106,8 @@ impl Sheet {
             if cell.text.is_empty() {
                 continue;
             }
+
+            // A merged cell is kept twice, in `cells` and in `merged`.
             let last_row = structure.last_merged_row(at);
             let copies = 1 + usize::from(last_row > row);
             let bytes = copies * (size_of::<(CellPosition, Cell)>() + cell.text.len());
@@ -105,14 +117,16 @@ impl Sheet {
             }
             cells.push((at, cell));
         }
-        // A library that cannot calculate stores 0 for each formula, and asks for a calculation.
-        // LibreOffice saves these zeros again without that request.
+
+        // A library that cannot calculate stores 0 for each formula, and sets `needs_calculation`.
+        // That flag alone is not enough, because LibreOffice saves these zeros again without it.
         for at in zero_results {
             let ((_, column), cell) = &mut cells[at];
             if !calculated_columns.contains(column) {
                 cell.kind = CellKind::Uncalculated;
             }
         }
+
         cells.sort_by_key(|(at, _)| *at);
         cells.dedup_by_key(|(at, _)| *at);
         let sheet = Self { name, cells, merged, structure, fingerprint };
@@ -122,6 +136,9 @@ impl Sheet {
         Ok(sheet)
     }
 
+    /// An estimate of the size of all records: their cells, plus the bytes of merged cells that
+    /// they copy. It can be far above the size of `cells`, because a record has its empty cells
+    /// too.
     fn size_as_records(&self) -> u64 {
         // A record has all cells up to its last one.
         let rows = self.cells.chunk_by(|((row, _), _), ((next_row, _), _)| row == next_row);
@@ -139,7 +156,8 @@ impl Sheet {
         self.structure.hidden_columns.get(at) == Some(&true)
     }
 
-    /// The first records, all as wide as the sheet, so that a note beside the table is no cell too many.
+    /// The first records, in which the header is looked for. All are padded to the sheet's width,
+    /// so that a row with a note beside the table does not seem to have more cells than the header.
     pub(crate) fn first_records(
         &self,
         hidden_columns: Inclusion,
@@ -158,7 +176,9 @@ impl Sheet {
         records
     }
 
-    /// The records from the cell `next` on, which moves along. One blank record stands for a gap.
+    /// The records from the index `next` of `cells` on. The iterator advances `next`, so that a
+    /// later call goes on where this one stopped. One blank record stands for any run of empty
+    /// rows.
     pub(crate) fn records_from(&self, next: &mut usize) -> impl Iterator<Item = Record> {
         let mut expected_row = if *next == 0 {
             0
@@ -168,6 +188,8 @@ impl Sheet {
         };
         std::iter::from_fn(move || {
             let ((row, _), _) = *self.cells.get(*next)?;
+            // Rows count from 0 and lines from 1, so the blank record has the line just above
+            // `row`.
             if expected_row < row {
                 expected_row = row;
                 return Some(Record { line: row.into(), ..Record::default() });
@@ -199,23 +221,31 @@ impl Sheet {
     }
 }
 
-/// The name of the sheet, and the number of its columns with values.
+/// Chooses the `wanted` sheet, or else the only one with values. Hidden sheets count only if no
+/// visible one has values. Returns the sheet's name, and its width up to the last column with a
+/// value.
 fn choose_sheet(
     workbook: &mut Xlsx<impl Read + Seek>,
     wanted: Option<&str>,
 ) -> Result<(String, u32), PackageFault> {
     let mut sheets = workbook.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
+    // The visible sheets come first.
     sheets.sort_by_key(|sheet| sheet.visible != SheetVisible::Visible);
+
+    // The sheets that have values, with their widths.
     let mut filled: Vec<(&calamine::Sheet, u32)> = Vec::new();
     let candidates = sheets.iter().filter(|sheet| wanted.is_none_or(|it| it == sheet.name));
     for (at, sheet) in candidates.enumerate() {
+        // Two such sheets already mean that the user must choose. And once a visible sheet has
+        // values, the hidden ones do not matter.
         if filled.len() > 1
             || filled.first().is_some_and(|(first, _)| first.visible != sheet.visible)
         {
             break;
         }
         if at == SHEETS_MAX {
+            // A sheet that was not searched may have values too, so the user must choose.
             filled.clear();
             break;
         }
@@ -233,6 +263,7 @@ fn choose_sheet(
             filled.push((sheet, width));
         }
     }
+
     if let [(sheet, width)] = *filled {
         return Ok((sheet.name.clone(), width));
     }

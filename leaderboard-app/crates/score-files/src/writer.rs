@@ -1,4 +1,6 @@
-//! Rows as they are exported. [`Reader`](super::Reader) reads the same rows from them.
+//! Writes exports, and the list of the rows that an import has refused. Both can be imported again:
+//! [`Reader`](super::Reader) reads the same rows from them. Both may also be opened in a
+//! spreadsheet, so `escape` keeps a cell from being computed as a formula.
 
 use std::io::{self, Write as _};
 
@@ -11,7 +13,8 @@ use super::record::{is_error_text, is_rounded_id};
 use super::totals::is_total_label;
 use super::{BadRow, Format, Scale};
 
-/// Tells a spreadsheet that a file is UTF-8: otherwise it would read other letters, and save those.
+/// Tells a spreadsheet that a file is UTF-8. Without it, the spreadsheet would guess another
+/// encoding, show wrong letters, and save those.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// What a file has besides players and scores.
@@ -19,7 +22,7 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 pub struct ExtraColumns {
     pub rank: bool,
     pub display_name: bool,
-    /// Only for a table. An object of JSON has metadata if its row has any.
+    /// Applies only to a table. In JSON, each row that has metadata is written with it.
     pub metadata: bool,
 }
 
@@ -93,7 +96,9 @@ impl Writer {
     }
 
     fn put_name(&self, name: &str, to: &mut Vec<u8>) {
-        // An import knows only the plain header as ours. Below another, a bare `#N/A` is an error.
+        // An import takes a bare name such as `#N/A` for a spreadsheet's error, unless it
+        // recognises the file as an export. It does so only by the plain header, without ranks and
+        // display names. Below any other header, such a name needs quotes.
         let has_plain_header = !self.columns.rank && !self.columns.display_name;
         if !has_plain_header && is_error_text(name) {
             put_cell(&escape(name), true, to);
@@ -113,7 +118,8 @@ impl Writer {
         }
         write!(to, r#","score":{}"#, line.score)?;
         if let Some(metadata) = line.metadata {
-            // It stays one line: between the parts of JSON, line breaks are spaces.
+            // The row must stay on one line. JSON has raw line breaks only outside of strings,
+            // where a space means the same.
             write!(to, r#","metadata":{}"#, metadata.replace(['\r', '\n'], " "))?;
         }
         to.push(b'}');
@@ -133,6 +139,7 @@ impl Writer {
 pub struct RowCounter {
     format: Format,
     lines: u64,
+    /// The latest byte is inside a quoted cell of a table, where a line break ends no row.
     is_quoted: bool,
 }
 
@@ -152,18 +159,21 @@ impl RowCounter {
         }
     }
 
-    /// Whether the file has come to its end, if it has so many rows.
+    /// Whether all of an export with so many rows has arrived.
     pub const fn is_complete(&self, rows: u64) -> bool {
         let lines_around_rows = match self.format {
             Format::Jsonl => 0,
+            // The opening and the closing bracket.
             Format::Json => 2,
+            // The header.
             Format::Csv | Format::Tsv | Format::Redis => 1,
         };
         self.lines >= rows.saturating_add(lines_around_rows)
     }
 }
 
-/// The header of a file with bad rows. It has the scale, so that they come in the unit of the others.
+/// The header of a list of refused rows. It states the import's scale, so that the corrected rows
+/// are later imported in the same unit as the others. `has_names` adds a column for display names.
 pub fn bad_rows_header(scale: Option<Scale>, has_names: bool) -> String {
     let [line, reason, player, score, metadata] = BAD_ROWS_COLUMNS;
     let scale = scale.map_or_default(|scale| format!("{SCALED}{scale}"));
@@ -172,7 +182,7 @@ pub fn bad_rows_header(scale: Option<Scale>, has_names: bool) -> String {
 }
 
 impl BadRow {
-    /// The row for a file that can be corrected and imported.
+    /// Writes the row into a list of refused rows, which the user can correct and import.
     pub fn write_csv(&self, has_names: bool, to: &mut Vec<u8>) {
         to.extend_from_slice(format!("{},", self.line).as_bytes());
         put_value(&self.why, to);
@@ -197,8 +207,9 @@ const fn separator(format: Format) -> &'static str {
     }
 }
 
-/// Writes a name so that a spreadsheet does not take it for a formula; `as_text`, not for a number,
-/// a date or a truth value either.
+/// Writes a name so that a spreadsheet does not take it for a formula. With `as_text`, a name that
+/// could be taken for a number, a date or a truth value is written as `="007"`, which keeps it
+/// text.
 fn put_name(name: &str, as_text: bool, to: &mut Vec<u8>) {
     let escaped = escape(name);
     let is_value = name.contains(|c: char| c.is_ascii_digit())
@@ -206,17 +217,19 @@ fn put_name(name: &str, as_text: bool, to: &mut Vec<u8>) {
     if as_text && is_value && escaped == name && !name.contains('"') {
         put_cell(&format!("=\"{name}\""), name.contains(SEPARATORS), to);
     } else {
+        // Quotes also tell an import that `Total` or `7.65E+16` is a real name, and neither a sum
+        // nor an id that a spreadsheet has rounded.
         put_cell(&escaped, needs_quotes(name) || is_total_label(name) || is_rounded_id(name), to);
     }
 }
 
-/// Writes any other cell. A negative number is no formula.
+/// Writes a cell that is not a name. A number is not escaped, because its minus begins no formula.
 fn put_value(cell: &str, to: &mut Vec<u8>) {
     let cell = if cell.parse::<f64>().is_ok_and(f64::is_finite) { cell } else { &escape(cell) };
     put_cell(cell, needs_quotes(cell), to);
 }
 
-/// What a spreadsheet may take for the separator, whichever the file has.
+/// The characters that a spreadsheet may take for the separator, whichever one the file really has.
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
 fn needs_quotes(cell: &str) -> bool {

@@ -1,4 +1,6 @@
-//! The lists and objects that could have the rows. One is chosen only if there is no doubt.
+//! The *places* in a JSON file, which are lists and objects, that could have the rows. Each is
+//! known by its path, and `.` is the outermost. A place is chosen only if there is no doubt.
+//! Otherwise the import stops with a question, which the user answers with `--list PATH`.
 
 use super::cursor::{Container, OUTSIDE};
 use crate::options::Options;
@@ -9,17 +11,21 @@ const CANDIDATES_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Candidates {
+    /// The places with a member that is clearly a row.
     pub(super) sure: Vec<String>,
-    /// They count if none is sure.
+    /// The places whose members might be rows. They count only if no place is sure.
     pub(super) possible: Vec<String>,
-    /// A possible place has more than scores, as the error of an API has.
+    /// A possible object has an *odd* member, which is neither a number nor a row. So it may be the
+    /// error message of an API, such as `{"code": 404, "error": "not found"}`.
     has_odd: bool,
-    /// Two objects in a row have the same numbers as keys, as the columns of a data frame have.
+    /// Two consecutive objects have the same `last_shape`. pandas writes a data frame so, with one
+    /// object for each column and the numbers of the rows as keys.
     has_columns: bool,
-    /// The first key and the size of the last object.
+    /// The first key and the size of the place that was closed last, if that key is a number.
     last_shape: Option<(u64, u64)>,
 }
 
+/// Adds a place, unless it is known already or the list is full.
 pub(super) fn note(candidates: &mut Vec<String>, path: &str) {
     if candidates.len() < CANDIDATES_MAX && !candidates.iter().any(|it| it == path) {
         candidates.push(path.to_owned());
@@ -29,7 +35,9 @@ pub(super) fn note(candidates: &mut Vec<String>, path: &str) {
 impl Candidates {
     /// Judges a list or an object whose members are all known.
     pub(super) fn close(&mut self, closed: &Container) {
-        // A map with an odd value competes with the others, and a wrapper does not.
+        // A *map* is an object from players to scores, such as `{"ada": 41}`. Half of its members
+        // must be scores. A *wrapper*, which has a possible place inside, needs more than half: in
+        // `{"total": 2, "scores": {…}}` the outer object should not compete with the inner one.
         let is_inside = |place: &String| closed.path == "." || place.starts_with(&closed.path);
         let is_wrapper = self.possible.iter().any(is_inside);
         let has_enough_scores = if is_wrapper {
@@ -42,6 +50,7 @@ impl Candidates {
         if is_map || is_empty_list {
             note(&mut self.possible, &closed.path);
         }
+
         if closed.is_odd && !closed.is_list && self.possible.contains(&closed.path) {
             self.has_odd = true;
         }
@@ -52,7 +61,8 @@ impl Candidates {
         self.last_shape = shape;
     }
 
-    /// The path of the rows.
+    /// The path of the rows, or the question. `documents` is the number of top-level values in the
+    /// file, and `given` has the user's options.
     pub(super) fn choose(self, documents: u64, given: &Options) -> Result<String, RowError> {
         let is_guess = self.sure.is_empty() && documents == 1 && !self.possible.is_empty();
         let mut candidates = if is_guess { self.possible } else { self.sure };
@@ -74,6 +84,7 @@ impl Candidates {
                  players, use {options}"
             )
         } else {
+            // Without any candidate, the top-level values themselves are taken for the rows.
             return Ok(candidates.pop().unwrap_or_else(|| OUTSIDE.to_owned()));
         };
         fatal_error(1, why)

@@ -1,4 +1,7 @@
 //! A walk through JSON of any length, which tolerates comments and missing or spare commas.
+//!
+//! `step` goes to the beginning of the next value. The caller then either consumes the whole value
+//! with `take_value`, or calls `enter` to walk through its members.
 
 use std::io::Read;
 
@@ -18,6 +21,7 @@ const PATH_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct JsonCursor {
+    /// The lists and objects around the current position, the outermost first.
     open: Vec<Container>,
 }
 
@@ -30,9 +34,9 @@ pub(super) struct Container {
     /// It is a list, or inside of one.
     pub(super) is_in_list: bool,
     pub(super) members: u64,
-    /// How many of the members could be the score of the player that their key names.
+    /// How many members could be a score, as in `"ada": 41`. The caller counts them.
     pub(super) scores: u64,
-    /// A member is neither a number nor a row.
+    /// Whether some member is neither a number nor a row. The caller sets this too.
     pub(super) is_odd: bool,
     /// The first key, if it is a number.
     pub(super) first_index: Option<u64>,
@@ -41,6 +45,7 @@ pub(super) struct Container {
 pub(super) enum Step {
     /// A value begins here, with this key if it is in an object.
     Value(Option<String>),
+    /// This list or object has ended.
     Closed(Container),
     End,
 }
@@ -89,7 +94,8 @@ impl JsonCursor {
         }
     }
 
-    /// Enters the value that begins here if it is a list or an object, and else returns it.
+    /// Enters the value that begins here if it is a list or an object, and returns `None`. Any
+    /// other value is consumed and returned. `key` is the value's key, as `step` has returned it.
     pub(super) fn enter<R: Read>(
         &mut self,
         text: &mut TextReader<R>,
@@ -101,6 +107,7 @@ impl JsonCursor {
         let parent = self.open.last();
         let path = parent.map_or(ROOT.to_owned(), |parent| {
             let name = key.map_or_else(|| parent.members.to_string(), str::to_owned);
+            // The members of the outermost container have no prefix: `levels`, not `..levels`.
             if self.open.len() == 1 { name } else { format!("{}.{name}", parent.path) }
         });
         if self.open.len() == DEPTH_MAX || path.len() > PATH_BYTES_MAX {
@@ -117,7 +124,8 @@ impl JsonCursor {
     }
 }
 
-/// The bytes after the comments at the beginning, and after the fence of Markdown.
+/// The bytes after any leading white space and comments. The fence of a Markdown code block counts
+/// as a comment.
 pub(super) fn skip_comments(mut bytes: &[u8]) -> &[u8] {
     loop {
         bytes = bytes.trim_ascii_start();
@@ -133,7 +141,8 @@ fn is_comment(bytes: &[u8]) -> bool {
     [&b"//"[..], b"#", b"```"].iter().any(|mark| bytes.starts_with(mark))
 }
 
-/// Takes spaces, commas, comments and spare closing brackets, and returns the byte after them.
+/// Consumes spaces, commas and comments, and peeks at the byte after them. If the position
+/// `is_outside` of all lists and objects, it also consumes spare closing brackets.
 fn skip_filler<R: Read>(
     text: &mut TextReader<R>,
     is_outside: bool,
@@ -144,7 +153,8 @@ fn skip_filler<R: Read>(
             Some(b']' | b'}') if is_outside => drop(text.next_byte()?),
             Some(_) if is_comment(text.look_ahead()?) => {
                 let (line, comment) = text.next_line()?.unwrap_or_default();
-                // `peek_value` would count them, and look far ahead for each short value.
+                // `peek_value` does not know comments. It would count these brackets and quotes,
+                // and so look far ahead for the end of each short value around the comment.
                 if !is_outside && comment.contains(['[', ']', '{', '}', '"']) {
                     return fatal_error(line, "the comment has a bracket or a quote: remove it");
                 }
@@ -154,7 +164,8 @@ fn skip_filler<R: Read>(
     }
 }
 
-/// The value that begins here, unless it is too long for a row.
+/// The value that begins here, without consuming it. `None` if it does not end within the length
+/// that a row may have.
 pub(super) fn peek_value<R: Read>(text: &mut TextReader<R>) -> Result<Option<&[u8]>, RowError> {
     Ok(first_value(text.look_ahead()?))
 }
@@ -166,16 +177,20 @@ pub(super) fn has_several_documents(head: &[u8]) -> bool {
     skip_comments(rest.trim_prefix(b",")).starts_with(b"{")
 }
 
+/// The value at the beginning of `ahead`, found by counting brackets and quotes, without validating
+/// it. `None` if it does not end within `ITEM_BYTES_MAX` bytes.
 fn first_value(ahead: &[u8]) -> Option<&[u8]> {
     let (mut depth, mut is_text, mut is_escaped) = (0_u32, false, false);
     for (at, byte) in ahead.iter().enumerate().take(ITEM_BYTES_MAX) {
         match byte {
             _ if is_escaped => is_escaped = false,
+            // A backslash escapes only inside of a string.
             b'\\' => is_escaped = is_text,
             b'"' if is_text && depth == 0 => return Some(&ahead[..=at]),
             b'"' => is_text = !is_text,
             _ if is_text => {}
             b'{' | b'[' => depth += 1,
+            // A bare value, such as a number, ends before this byte.
             b',' | b']' | b'}' | b'\r' | b'\n' if depth == 0 => return Some(&ahead[..at]),
             b']' | b'}' if depth == 1 => return Some(&ahead[..=at]),
             b']' | b'}' => depth -= 1,

@@ -1,4 +1,12 @@
-//! The shapes of all cells of a column, and the notation or the question that follows from them.
+//! The first pass over a column of scores. One cell often has several readings: `1.234` may be a
+//! thousand and more, and `18:42` may begin with hours or with minutes. So the cells are sorted
+//! into *shapes*, which are ways of writing a score, and the whole column decides. Where it cannot,
+//! the import *asks*: it stops with a message that quotes a cell and offers options.
+//!
+//! Three things are settled here: the decimal mark, the `Notation` of times and gaps, and the
+//! scale. A *gap*, such as `+4.2`, is a distance to the winner's score. The *scale* is the power of
+//! ten between a score as a board *shows* it (`1.25`) and as the board *stores* it (`125`). All
+//! values are in billionths of a point or of a second, and `ONE` is 1.
 
 use super::{Notation, TIMES_RATIO_MAX, split_plus, two_parts};
 use crate::clock::{ClockTime, is_sexagesimal};
@@ -9,10 +17,10 @@ use crate::{BadRow, Cells, RowError, fatal_error, quoted};
 
 const HOUR: i128 = 3600 * ONE;
 
-/// Among times, a number from here on is hardly one of seconds.
+/// In a column of times, a plain number of this size or more is unlikely to count seconds.
 const SECONDS_MAX: i128 = 1000 * ONE;
 
-/// The cells of one shape.
+/// A summary of the cells of one shape. A cell can belong to several shapes.
 #[derive(Default)]
 struct Shape {
     count: u64,
@@ -42,6 +50,7 @@ impl Shape {
         self.count > 0
     }
 
+    /// Stops the import with a question about the first cell of this shape.
     fn ask<T>(&self, question: &str) -> Result<T, RowError> {
         fatal_error(self.line, format!("{} {question}", self.text))
     }
@@ -50,49 +59,73 @@ impl Shape {
 /// The shapes that occur in a column.
 #[derive(Default)]
 pub(crate) struct ColumnShapes {
-    /// The rows are a few of a file, so their sizes say nothing.
+    /// The file is a list of the rows that an earlier import has refused. They are only a few of
+    /// the original rows, so comparing their sizes says nothing.
     pub is_excerpt: bool,
-    /// `1.234`, taken as a fraction.
+
+    /// Numbers such as `1.234`, which cannot be read without knowing the decimal mark. Their values
+    /// are noted as if they were fractions.
     needs_mark: Shape,
-    /// How many of them have a comma, and whether one ends in 0.
+    /// How many of the `needs_mark` cells have a comma.
     unclear_commas: u64,
+    /// Whether one of the `needs_mark` cells ends in 0.
     has_trailing_zero: bool,
-    /// The decimal marks that other cells prove.
+    /// The decimal marks that the other cells prove.
     has_point: bool,
     has_comma: bool,
-    /// `1:21:88` and `1.21.45`.
+
+    /// Times such as `1:21:88` and `1.21.45`, which may end in hundredths.
     unclear_times: Shape,
     has_dotted_times: bool,
-    /// `18:42:00`, and all other times.
+    /// Times such as `18:42:00`, which is what a spreadsheet makes of a typed `18:42`.
     round_times: Shape,
+    /// All other times.
     exact_times: Shape,
-    /// `12:88`.
+    /// Times such as `12:88`, whose last part is too large for seconds.
     seconds_and_hundredths: Shape,
     has_fractions: bool,
-    /// Scores above 0 without a sign, by their number of colons.
+
+    /// The scores above 0 without a sign, by their number of colons: `45`, `1:45` and `1:01:45`.
     by_colons: [Shape; 3],
+    /// The sum of the `unsigned` scores.
     sum: i128,
-    /// The first of them, the latest of the others, and whether those ever fall.
+    /// The first `unsigned` score.
     first: i128,
+    /// The latest `unsigned` score after the first.
     latest: i128,
+    /// Whether the `unsigned` scores after the first ever decrease.
     falls: bool,
+
+    /// One of the `round_times` is in a workbook's cell that has the type of a time.
     has_time_cells: bool,
+    /// One of the `round_times` is in a workbook's cell whose format shows no seconds.
     hides_seconds: bool,
+    /// Plain numbers from `SECONDS_MAX` on.
     large_numbers: Shape,
-    /// Fractions and times, and all other numbers but 0, which is the same in any unit.
+
+    /// Times, and numbers with decimals. They can only be scores as a board shows them.
     shown: Shape,
+    /// All other numbers, which may be shown or stored scores. 0 is left out, because it is the
+    /// same in any unit.
     whole: Shape,
+
+    /// Scores with a plus sign, which may be gaps.
     with_plus: Shape,
+    /// Scores above 0 without a sign.
     unsigned: Shape,
     has_negative: bool,
-    /// The first score with the most decimals, and the step of its last one, in billionths.
+    /// The first row that has the most decimals, with its decimal mark. Then the unit of its last
+    /// decimal: 0.01, in billionths, for `1.25`.
     finest: Option<((BadRow, Option<DecimalMark>), i128)>,
 }
 
 impl ColumnShapes {
-    /// Notes the shape of a score. Returns its most likely value, in billionths.
+    /// Notes the shapes of a score. Returns its most likely value, or `None` if it is unreadable.
     pub(crate) fn observe(&mut self, cells: &Cells, options: &Options) -> Option<i128> {
         let (has_plus, written) = split_plus(&cells.row.score);
+
+        // First the times that may end in hundredths. Their value is not known yet, so 0 stands in.
+        // `clock` is a time such as `1:21:45`, whose last part could be seconds or hundredths.
         let clock = ClockTime::parse(written).filter(|it| it.is_ambiguous);
         if let Some(clock) = clock
             && (clock.is_dotted || !is_sexagesimal(clock.last))
@@ -109,6 +142,8 @@ impl ColumnShapes {
                 self.shown.add(cells, 0);
             }
         }
+
+        // The value, as it is read if the user says nothing about the notation.
         let usual = Notation::default().usual_spelling(written, &cells.kind);
         let (text, mark) = match usual.as_deref() {
             Some(usual) => (usual, Some(DecimalMark::Point)),
@@ -124,6 +159,9 @@ impl ColumnShapes {
         let Ok(value) = value else { return None };
         let is_time = text.contains(':');
         let is_fraction = value % ONE != 0;
+
+        // What the cell proves about the decimal mark. A fraction that `--scale 1` will refuse
+        // proves nothing. A mark that repeats, as in `1.234.567`, proves the other mark.
         let is_refused = is_fraction && options.scale == Some(Scale(0)) && !options.round;
         let proves_mark = cells.mark.is_none() && !is_refused;
         if proves_mark && let Some(last) = written.rmatches(['.', ',']).next() {
@@ -132,6 +170,7 @@ impl ColumnShapes {
             self.has_point |= is_point;
             self.has_comma |= !is_point;
         }
+
         if clock.is_some_and(|it| it.last == "00") {
             self.round_times.add(cells, value);
             self.has_time_cells |= cells.kind == CellKind::Time;
@@ -150,6 +189,8 @@ impl ColumnShapes {
         self.observe_sign(cells, value, has_plus, text);
         self.has_fractions |= is_fraction;
         self.has_negative |= value < 0;
+
+        // A score that is no multiple of the finest unit so far has more decimals.
         if is_fraction && self.finest.as_ref().is_none_or(|(_, step)| value % step != 0) {
             let step = (0..9).rev().map(|zeros| 10_i128.pow(zeros)).find(|step| value % step == 0);
             self.finest = step.map(|step| ((cells.row.clone(), cells.mark), step));
@@ -157,13 +198,13 @@ impl ColumnShapes {
         Some(value)
     }
 
-    /// Notes whether the score may be a gap to the first, or a total.
+    /// Notes what `may_have_gaps`, `outliers` and `first_dwarfs_others` need to know of a score.
     fn observe_sign(&mut self, cells: &Cells, value: i128, has_plus: bool, text: &str) {
         if has_plus {
             self.with_plus.add(cells, value);
         } else if value > 0 {
             self.unsigned.add(cells, value);
-            // A total is far longer than its times.
+            // A row with the total is far longer than the others, and would make them outliers.
             if value != self.sum && !cells.has_total_label {
                 self.by_colons[text.matches(':').count().min(2)].add(cells, value);
             }
@@ -177,18 +218,21 @@ impl ColumnShapes {
         }
     }
 
-    /// The score that most likely needs a scale, or rounding.
+    /// The row with the most decimals, which is the likeliest to need a scale or rounding.
     pub(crate) fn finest(&self) -> Option<&(BadRow, Option<DecimalMark>)> {
         self.finest.as_ref().map(|(score, _)| score)
     }
 
-    /// The scale that this score needs. `None` if its decimals do not end, as those of a third.
+    /// The scale that the `finest` score needs. `None` if there is no fraction, or if its decimals
+    /// do not end, as those of a third do not.
     pub(crate) fn finest_scale(&self) -> Option<Scale> {
         let (_, step) = self.finest.as_ref()?;
         (0..9).map(Scale).find(|scale| scale.factor() * step == number::ONE)
     }
 
-    /// The decimal mark, if some cells could not be read without it.
+    /// The decimal mark, if some cells could not be read without it. `expects_thousands` says that
+    /// the file is separated by commas, and that neither the board nor an option suggests
+    /// fractions.
     pub(crate) fn missing_mark(
         &self,
         expects_thousands: bool,
@@ -207,8 +251,12 @@ impl ColumnShapes {
         }
     }
 
-    /// A spreadsheet writes the fraction `12,500` only if all scores have three decimals, and then
-    /// thousandths are the only unit that fits. Beside `12,444`, 950 means thousands, and 13 does not.
+    /// Whether the commas in cells such as `12,500` separate thousands. There are two signs:
+    ///
+    /// - A trailing zero. A spreadsheet writes the fraction `12,500` only if it gives all scores
+    ///   three decimals. Thousandths are then the only unit that fits, and give the same integers.
+    /// - The size of the whole numbers. Beside a score of 950, `12,444` means thousands. Beside a
+    ///   score of 13, it may well be a fraction.
     fn commas_group_thousands(&self) -> bool {
         let are_hundreds = (100 * ONE..1000 * ONE).contains(&self.whole.max);
         let all_have_commas = self.unclear_commas == self.needs_mark.count;
@@ -218,6 +266,7 @@ impl ColumnShapes {
         all_have_commas && (zero_suggests_thousands || sizes_suggest_thousands)
     }
 
+    /// How the times and gaps of the column are read. Asks if cells and options leave a choice.
     pub(crate) fn notation(&self, options: &Options) -> Result<Notation, RowError> {
         if options.gaps.is_none() && self.may_have_gaps() {
             return self.with_plus.ask(
@@ -225,6 +274,9 @@ impl ColumnShapes {
                  it, or --gaps keep if it is a score",
             );
         }
+
+        // Scores that are far shorter than the rest are in another unit, or are gaps without a
+        // sign.
         let outliers = if self.is_excerpt { None } else { self.outliers() };
         let may_lack_signs = self.has_times() && !self.with_plus.occurs() && !self.is_excerpt;
         let has_unsigned_gaps = may_lack_signs && options.gaps == Some(Gaps::Add);
@@ -248,6 +300,8 @@ impl ColumnShapes {
                  --gaps keep if they are times",
             );
         }
+
+        // Whether a plain number such as `19.05` means `19:05`.
         let numbers_are_clocks = match options.times {
             Some(Times::HoursMinutes) => true,
             Some(Times::MinutesSeconds) => {
@@ -255,7 +309,8 @@ impl ColumnShapes {
             }
             _ => false,
         };
-        // A list of refused rows is respelled already, and only h:m can be applied twice.
+        // The first import has applied `--times` to the rows that it refused, so their times are
+        // read as they stand. Only `h:m` does no harm if it is applied a second time.
         let is_applied = self.is_excerpt && options.times != Some(Times::HoursMinutes);
         let seconds_min = if self.may_lack_minutes() {
             Some(self.seconds_and_hundredths.min / TIMES_RATIO_MAX)
@@ -264,7 +319,9 @@ impl ColumnShapes {
         };
         let unsigned_gap_max = match outliers {
             _ if !has_unsigned_gaps => None,
+            // Every outlier is a gap.
             Some(colons) => Some(self.max_with(colons)),
+            // No time is a gap by its length alone, but only by comparison with the winner's.
             None => Some(0),
         };
         Ok(Notation {
@@ -281,7 +338,9 @@ impl ColumnShapes {
         })
     }
 
-    /// The number of colons up to which all times are far shorter than all the others.
+    /// Looks for *outliers*: scores with few colons that are all far shorter than every score with
+    /// more colons, as `2:05` is among times such as `1:58:30`. Returns the most colons that an
+    /// outlier has, so `Some(0)` means that the outliers are plain numbers.
     fn outliers(&self) -> Option<usize> {
         for colons in [1, 0] {
             let longer = self.by_colons[colons + 1..].iter().filter(|it| it.occurs());
@@ -295,7 +354,8 @@ impl ColumnShapes {
         None
     }
 
-    /// Whether rising times follow a far longer one that is not their total, as in a tour's standings.
+    /// Whether the first time is far longer than the rising times below it, and is not their total.
+    /// The standings of a cycling tour look so: the winner's time, and then gaps without a sign.
     const fn first_dwarfs_others(&self) -> bool {
         self.unsigned.count > 2
             && !self.falls
@@ -303,10 +363,12 @@ impl ColumnShapes {
             && self.sum != 2 * self.first
     }
 
+    /// The largest score with at most so many colons, which must be 0 or 1.
     fn max_with(&self, colons: usize) -> i128 {
         self.by_colons[0].max.max(self.by_colons[colons].max)
     }
 
+    /// Asks what the outliers with so many colons mean.
     fn ask_unit(&self, colons: usize) -> Result<(), RowError> {
         let answers = [
             (colons == 0, "--times m:s if it begins with minutes, "),
@@ -321,6 +383,8 @@ impl ColumnShapes {
         ))
     }
 
+    /// Whether times of two parts may be seconds and hundredths: one such as `12:88` occurs, and
+    /// the column has no fractions, plain numbers or outliers.
     fn may_lack_minutes(&self) -> bool {
         self.seconds_and_hundredths.occurs()
             && !(self.has_fractions || self.by_colons[0].occurs() || self.outliers().is_some())
@@ -330,7 +394,8 @@ impl ColumnShapes {
         self.round_times.occurs() || self.exact_times.occurs() || self.unclear_times.occurs()
     }
 
-    /// Scores relative to par, and changes, have a sign on every number but 0.
+    /// Whether the scores with a plus sign may be gaps. That takes a winner without a sign. Golf
+    /// scores relative to par, and changes, have none: they have a sign on every number but 0.
     const fn may_have_gaps(&self) -> bool {
         let (gaps, winners) = (&self.with_plus, &self.unsigned);
         let follow_winner =
@@ -339,6 +404,7 @@ impl ColumnShapes {
         gaps.occurs() && winners.occurs() && (self.has_times() || (follow_winner && are_typical))
     }
 
+    /// Asks if the units of the times are in doubt. It is called if the user has not given them.
     fn check_times(&self) -> Result<(), RowError> {
         let unclear = if self.may_lack_minutes() {
             &self.seconds_and_hundredths
@@ -351,6 +417,9 @@ impl ColumnShapes {
                  they end in seconds",
             );
         }
+
+        // A round time above this length is suspected to be a typed `18:42` that a spreadsheet has
+        // made `18:42:00`. The longest exact time is the measure, and is 0 if there is none.
         let plausible_max = match self.exact_times.max {
             _ if self.hides_seconds => 0,
             0 if self.has_time_cells || self.round_times.count > 2 => HOUR,
@@ -372,8 +441,12 @@ impl ColumnShapes {
         Ok(())
     }
 
-    /// Fractions and times are scores as the board shows them. On a board with decimals, a whole
-    /// number may as well be a stored score, so only the user can give its scale.
+    /// The scale by which the file's scores are multiplied. Fractions and times are scores as the
+    /// board shows them, so they take the board's scale. But on a board with decimals, a whole
+    /// number may be a shown or a stored score, so only the user can give its scale.
+    ///
+    /// `is_export` says that the file has the header of an export, which has stored scores. A
+    /// `Scale` holds its number of decimals, so `.0 == 0` is `--scale 1`.
     pub(crate) fn scale(
         &self,
         options: &Options,
@@ -383,12 +456,14 @@ impl ColumnShapes {
         let may_be_stored = (is_export || self.is_excerpt) && !self.shown.occurs();
         match options.scale {
             Some(given) if given == board => Ok(Some(given)),
+            // The file has stored scores, which cannot be written as times.
             Some(given) if given.0 == 0 && !self.has_times() => Ok(Some(given)),
             // The stored scores of a board with fewer decimals, or the refused rows among them.
             Some(given) if may_be_stored && given.0 < board.0 => Ok(Some(given)),
             None if board.0 == 0 => Ok(Some(board)),
             None if self.whole.occurs() => self.ask_scale(board),
             None if self.shown.occurs() => Ok(Some(board)),
+            // No score has a unit: all are 0, or unreadable.
             None => Ok(None),
             // A list of refused rows has the scale of its import, and takes no other.
             Some(_) if self.is_excerpt => fatal_error(
@@ -408,8 +483,9 @@ impl ColumnShapes {
         }
     }
 
-    /// What the first score counts as, if the scale is that for the export of a board with fewer
-    /// decimals. Anybody can write the header of an export, so that scale may be a mistake.
+    /// A notice of what the first whole score counts as, if the user's scale is above 1 and below
+    /// the board's. `scale` accepts that for the export of a board with fewer decimals. But anybody
+    /// can write the header of an export, so that scale may be a mistake.
     pub(crate) fn scale_notice(&self, options: &Options) -> Option<String> {
         let (given, board) = options.scale.zip(options.board_scale)?;
         if given.0 == 0 || given.0 >= board.0 || !self.whole.occurs() {

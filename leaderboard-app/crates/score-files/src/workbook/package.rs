@@ -1,4 +1,5 @@
-//! The zip file of a workbook: its XML parts, and the links between them.
+//! The zip file of a workbook, which its standard calls a *package*. The files in it are *parts*,
+//! mostly XML. A part `dir/name` lists its links to other parts in `dir/_rels/name.rels`.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -54,6 +55,7 @@ impl<R: Read + Seek> Package<R> {
         for (at, name) in archive.file_names().enumerate() {
             parts.insert(resolve("", &name?), at);
         }
+        // Every package has this part, with the links from its root.
         if parts.contains_key("_rels/.rels") {
             Ok(Self { archive, parts })
         } else if parts.contains_key("content.xml") {
@@ -63,14 +65,18 @@ impl<R: Read + Seek> Package<R> {
         }
     }
 
-    /// Unpacks all parts, because the sizes that a zip file states need not be true.
+    /// Fails if the parts have more than `limit` bytes together. It unpacks them all, because the
+    /// sizes that a zip file states need not be true.
     pub(super) fn check_unpacked_size(&mut self, limit: usize) -> Result<(), PackageFault> {
         let (mut left, mut part) = (limit, Vec::new());
         for at in 0..self.archive.len() {
             part.clear();
             self.archive.by_index(at)?.take(left as u64 + 1).read_to_end(&mut part)?;
             left = left.checked_sub(part.len()).ok_or_else(|| too_large(limit))?;
-            // calamine reserves memory for as many texts as this attribute announces.
+
+            // The crate `calamine`, which reads the cells later, reserves memory for as many
+            // strings as the attribute `uniqueCount` announces. No part has more strings than
+            // bytes.
             let text = String::from_utf8_lossy(&part);
             for after in text.split("uniqueCount").skip(1) {
                 let after =
@@ -84,7 +90,8 @@ impl<R: Read + Seek> Package<R> {
         Ok(())
     }
 
-    /// The paths of the parts of one kind to which a part links, by the ids of the links.
+    /// The links from `part` to parts of one `kind`, such as `worksheet`: the id of each link, and
+    /// the path that it leads to. An empty `part` means the root of the package.
     pub(super) fn links(
         &mut self,
         part: &str,
@@ -125,6 +132,8 @@ impl<R: Read + Seek> Package<R> {
     }
 }
 
+/// The path of `target` from the root of the package, in lower case. A relative `target` starts at
+/// `directory`.
 fn resolve(directory: &str, target: &str) -> String {
     let directory = if target.starts_with('/') { "" } else { directory };
     let mut path = Vec::new();

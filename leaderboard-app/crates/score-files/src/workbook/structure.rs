@@ -1,12 +1,14 @@
-//! The structure of a sheet: formats, formulas, totals rows, and
-//! hidden and merged cells.
+//! What a sheet has besides its values: number formats, formulas, the totals rows of tables, and
+//! hidden and merged cells. It is read from the XML files (*parts*) in the workbook's zip file,
+//! whose elements ECMA-376 defines. Links lead from the workbook's part to its sheets and styles,
+//! and from a sheet to its tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek};
 
 use super::package::{Package, PackageFault, XmlNode};
 
-/// The size of a sheet in Excel, and of a number format.
+/// Excel's limits for the size of a sheet, and for the length of a number format.
 pub(super) const ROWS_MAX: u32 = 1 << 20;
 pub(super) const COLUMNS_MAX: u32 = 1 << 14;
 const FORMAT_BYTES_MAX: usize = 255;
@@ -16,18 +18,19 @@ pub(super) type CellPosition = (u32, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct Structure {
-    /// The writer says that it has not calculated the formulas.
+    /// The program that wrote the workbook says that it has not calculated the formulas.
     pub needs_calculation: bool,
     pub hidden_rows: BTreeSet<u32>,
     pub hidden_columns: Vec<bool>,
-    /// For each formula, whether it sums up its own column.
+    /// For each cell with a formula, whether the formula sums up other rows. See `aggregates`.
     formulas: BTreeMap<CellPosition, bool>,
     /// The last row of each merged range, by its first cell.
     merged: BTreeMap<CellPosition, u32>,
     /// The last column of each table's totals row, by its first cell.
     totals: BTreeMap<CellPosition, u32>,
-    /// The id of the number format of each style, and the formats that are not built in.
+    /// The id of the number format of each style.
     styles: Vec<u32>,
+    /// The number formats that are not built in, by their ids.
     formats: BTreeMap<u32, String>,
 }
 
@@ -37,6 +40,9 @@ impl Structure {
         sheet: &str,
     ) -> Result<Self, PackageFault> {
         let (mut this, mut id) = (Self::default(), None);
+
+        // The workbook's part has the settings for calculation, and the id of the link to the
+        // sheet.
         let (_, workbook) =
             package.links("", "officeDocument")?.pop_first().ok_or("it has no sheets")?;
         package.scan(&workbook, &mut |node| match node {
@@ -52,6 +58,8 @@ impl Structure {
         let mut sheets = package.links(&workbook, "worksheet")?;
         let sheet = id.and_then(|id| sheets.remove(&id)).ok_or("its sheet is missing")?;
         this.read_sheet(package, &sheet)?;
+
+        // If a table has a totals row, that is the last row of its range.
         for table in package.links(&sheet, "table")?.into_values().collect::<BTreeSet<_>>() {
             package.scan(&table, &mut |node| {
                 if let Some(((_, first_column), (last_row, last_column))) = range(node)
@@ -61,6 +69,9 @@ impl Structure {
                 }
             })?;
         }
+
+        // `xf` is a style, and `numFmt` a number format. Both also occur in other lists, which are
+        // not those of the cells.
         let (_, styles) = package.links(&workbook, "styles")?.pop_first().unwrap_or_default();
         let mut is_of_cells = false;
         package.scan(&styles, &mut |node| match node {
@@ -83,13 +94,18 @@ impl Structure {
         package: &mut Package<impl Read + Seek>,
         part: &str,
     ) -> Result<(), PackageFault> {
+        // The position of the current cell. A `row`, or a cell `c`, may state its position in the
+        // attribute `r`. If it does not, it follows the one before it.
         let (mut row, mut column) = (0_u32, 0_u32);
-        // Of the cells that share a formula, only the first has its text.
+        // `formula` is the element `f` that is being read: the id under which cells share it, if
+        // any, and its text. Of the cells that share a formula, only the first has the text. So
+        // `shared` remembers for each id whether the formula aggregates.
         let (mut formula, mut shared) = (None::<(Option<u32>, String)>, BTreeMap::new());
         package.scan(part, &mut |node| match node {
             XmlNode::Start("col", _)
                 if node.is_set("hidden") || node.number("width") == Some(0) =>
             {
+                // The element covers a range of columns, which are numbered from 1.
                 let [min, max] = ["min", "max"]
                     .map(|it| node.number(it).unwrap_or(1).clamp(1, COLUMNS_MAX) as usize);
                 self.hidden_columns.resize(COLUMNS_MAX as usize, false);
@@ -134,8 +150,9 @@ impl Structure {
         })
     }
 
-    /// Whether a formula refers to several cells, all in its own column, as `SUM(B2:B9)` does; or
-    /// only to such formulas in its own row.
+    /// Whether the formula in this cell sums up other rows. It does if it refers to several cells,
+    /// all in its own column, as `SUM(B2:B9)` does. It also does if it refers only to such totals
+    /// in its own row. A formula with `!` refers to another sheet, and never counts.
     fn aggregates(&self, formula: &str, (row, column): CellPosition) -> bool {
         let words = formula.split(|c: char| !c.is_ascii_alphanumeric() && c != '$');
         let cells: BTreeSet<_> = words.filter_map(position).collect();
@@ -144,7 +161,8 @@ impl Structure {
         !formula.contains('!') && !cells.is_empty() && (of_column || of_totals)
     }
 
-    /// The number format of a style. Of a built-in one, only what tells decimals and times.
+    /// The number format of a style. A built-in format has only an id in the file. For it, this
+    /// returns a stand-in that tells only whether it shows decimals, or which parts of a time.
     pub(super) fn format(&self, style: usize) -> &str {
         let id = self.styles.get(style).unwrap_or(&0);
         let built_in = match id {
@@ -160,6 +178,7 @@ impl Structure {
         self.formulas.contains_key(&at)
     }
 
+    /// Whether the cell has a formula that sums up other rows, or is in the totals row of a table.
     pub(super) fn is_aggregate(&self, at: CellPosition) -> bool {
         let totals = self.totals.range((at.0, 0)..=at).next_back();
         self.formulas.get(&at) == Some(&true) || totals.is_some_and(|(_, last)| at.1 <= *last)
@@ -170,6 +189,7 @@ impl Structure {
     }
 }
 
+/// The first and the last cell of an element's range, such as `ref="A1:C9"`.
 fn range(node: XmlNode<'_>) -> Option<(CellPosition, CellPosition)> {
     let range = node.attribute("ref")?;
     range.split_once(':').and_then(|(first, last)| position(first).zip(position(last)))
@@ -178,6 +198,7 @@ fn range(node: XmlNode<'_>) -> Option<(CellPosition, CellPosition)> {
 /// The position of `B7` or `$B$7`.
 fn position(name: &str) -> Option<CellPosition> {
     let (letters, digits) = name.split_at(name.find(|c: char| c.is_ascii_digit())?);
+    // The letters are a number in base 26, with A as 1. `to_digit` gives 10 for A.
     let column = letters.trim_matches('$').chars().try_fold(0, |column, letter| {
         Some(26 * column + letter.to_digit(36)? - 9).filter(|it| *it <= COLUMNS_MAX)
     })?;
