@@ -24,14 +24,18 @@ use crate::progress::Progress;
 use crate::refusal::ChangeRefusal;
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, Timestamp};
 
+/// The timestamp for a configuration that the leader appends by itself. `append_membership` raises
+/// it to the timestamp of the last entry.
+const NO_TIMESTAMP: Timestamp = Timestamp(0);
+
 /// A change that this node accepted and whose fate is not known yet. The node keeps it even if it
 /// no longer leads.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct PendingChange {
     /// The position of the first configuration on the way to the target.
-    entered: LogPosition,
+    first_step: LogPosition,
     /// Whether that configuration is a joint one and committed, so that only the target is missing.
-    begun: bool,
+    is_joint_committed: bool,
 }
 
 impl Node {
@@ -68,7 +72,8 @@ impl Node {
         if self.commit_index < leader.opening {
             return Err(ChangeRefusal::NoCommitInTermYet);
         }
-        if current.toward(target) == *current {
+        let first_step = current.toward(target);
+        if first_step == *current {
             return Err(ChangeRefusal::NoChange);
         }
 
@@ -82,19 +87,22 @@ impl Node {
         Ok(())
     }
 
-    /// Whether commits and elections can rely on the node `id` at once. A peer must answer, and the
-    /// committed entries that it lacks must be in this log and few enough to be in flight together.
-    /// It must also have the current configuration: a node that has joined may have no vote until
-    /// its log names it.
+    /// Whether commits and elections can rely on the node `id` at once.
     fn is_caught_up(&self, leader: &Leader, id: NodeId) -> bool {
-        let ready = |peer: &Progress| {
-            let lag = self.log.bytes_between(peer.match_index, self.commit_index);
-            let knows_members = peer.match_index >= self.configurations.current_index();
-            let needs_no_snapshot = peer.match_index >= self.log.base().index;
-            let answers = peer.is_active(self.now, self.config.election_timeout);
-            answers && needs_no_snapshot && knows_members && lag <= self.config.inflight_bytes_max
+        if id == self.config.id {
+            return true;
+        }
+        let Some(peer) = leader.peer(id) else {
+            return false; // The node is no member yet.
         };
-        id == self.config.id || leader.peer(id).is_some_and(ready)
+        let answers = peer.is_active(self.now, self.config.election_timeout);
+        let needs_no_snapshot = peer.match_index >= self.log.base().index;
+        // A node that has joined the cluster may not vote until its own log names it as a member.
+        let knows_members = peer.match_index >= self.configurations.current_index();
+        // The leader can send that many bytes without waiting for an answer.
+        let missing_bytes = self.log.bytes_between(peer.match_index, self.commit_index);
+        let lacks_little = missing_bytes <= self.config.inflight_bytes_max;
+        answers && needs_no_snapshot && knows_members && lacks_little
     }
 
     /// Appends the first configuration on the way to `target`.
@@ -107,8 +115,8 @@ impl Node {
         self.append_membership(timestamp, step)
     }
 
-    /// Appends a configuration. Timestamps never fall along the log, so `Timestamp(0)` stands for
-    /// the timestamp of the last entry.
+    /// Appends a configuration. Timestamps never fall along the log, so the entry gets at least the
+    /// timestamp of the last entry.
     fn append_membership(&mut self, timestamp: Timestamp, membership: Membership) -> LogPosition {
         let entry = Entry {
             index: self.log.last().index.next(),
@@ -121,11 +129,12 @@ impl Node {
         position
     }
 
-    pub(super) fn track_membership_change(&mut self, entered: LogPosition) {
+    /// Tracks the change that begins with the entry at `first_step`, until its fate is known.
+    pub(super) fn track_membership_change(&mut self, first_step: LogPosition) {
         // A change is accepted only when an entry of this term and the current configuration are
-        // committed. That has decided all earlier changes.
+        // committed. Those commits have decided all earlier changes.
         debug_assert!(self.change.is_none());
-        self.change = Some(PendingChange { entered, begun: false });
+        self.change = Some(PendingChange { first_step, is_joint_committed: false });
     }
 
     /// Brings the leader's peers, and `disks`, into line with a new configuration. `disks` records
@@ -141,7 +150,8 @@ impl Node {
         let members: Vec<NodeId> = self.configurations.current().nodes().collect();
         let disks = &mut self.disks;
         let Role::Leader(leader) = &mut self.role else {
-            return disks.retain(|disk| members.contains(&disk.id));
+            disks.retain(|disk| members.contains(&disk.id));
+            return;
         };
 
         let last = self.log.last().index;
@@ -190,13 +200,15 @@ impl Node {
         };
         let forget_at = self.now.after(self.config.election_timeout);
         for peer in &mut leader.peers {
-            peer.departing = peer.departing.map(|until| until.min(forget_at));
+            if let Some(deadline) = &mut peer.departing {
+                *deadline = forget_at.min(*deadline);
+            }
         }
 
         let membership = self.configurations.current();
         if membership.is_joint() {
             let target = membership.target();
-            self.append_membership(Timestamp(0), target);
+            self.append_membership(NO_TIMESTAMP, target);
         }
     }
 
@@ -217,42 +229,42 @@ impl Node {
     /// Reports the fate of the pending change, if the commit index decides it. A change through a
     /// joint configuration counts as committed only when its target is.
     fn resolve_membership_change(&mut self) {
-        let Some(PendingChange { entered, begun }) = self.change else {
+        let Some(PendingChange { first_step, is_joint_committed }) = self.change else {
             return;
         };
-        if entered.index > self.commit_index && !self.can_never_commit(entered) {
-            return;
+        if first_step.index > self.commit_index && !self.can_never_commit(first_step) {
+            return; // The first configuration may still be committed.
         }
 
-        // The committed log has either the change's first configuration, or entries that exclude
-        // it.
-        let fate = if begun || self.log.contains(entered) {
-            let (_, committed) = self.configurations.membership_at(self.commit_index);
-            if committed.is_joint() {
-                self.change = Some(PendingChange { entered, begun: true });
-                return;
+        let is_first_step_committed = is_joint_committed || self.log.contains(first_step);
+        let fate = if is_first_step_committed {
+            let (_, committed_members) = self.configurations.membership_at(self.commit_index);
+            if committed_members.is_joint() {
+                self.change = Some(PendingChange { first_step, is_joint_committed: true });
+                return; // The target is not committed yet.
             }
             Fate::Committed
         } else {
             Fate::Superseded
         };
         self.change = None;
-        self.change_outcomes.push(ChangeOutcome { change: entered, fate });
+        self.change_outcomes.push(ChangeOutcome { change: first_step, fate });
     }
 
-    /// Reports the fate of a change whose entry a snapshot replaces, as far as that is known.
+    /// Reports the fate of the pending change as unknown, if a snapshot replaces its first entry.
+    /// `snapshot` is the position of the snapshot's last entry.
     pub(super) fn resolve_membership_change_by_snapshot(&mut self, snapshot: LogPosition) {
-        let Some(PendingChange { entered, begun }) = self.change else {
+        let Some(PendingChange { first_step, is_joint_committed }) = self.change else {
             return;
         };
-        if entered.index > snapshot.index || begun {
-            return; // The entries committed after the snapshot decide this change.
+        if first_step.index > snapshot.index || is_joint_committed {
+            return; // `resolve_membership_change` can still decide this change.
         }
-        // A proposal is known to be superseded if its term is later than the snapshot's. That
-        // cannot happen to a change: it follows a committed entry of its own term, so the
-        // snapshot's last entry is at least of that term.
+        // The snapshot may have the change's entry, or another in its place. A snapshot that ends
+        // in an earlier term would rule the entry out. But there is no such snapshot, because a
+        // change follows a committed entry of its own term.
         self.change = None;
-        self.change_outcomes.push(ChangeOutcome { change: entered, fate: Fate::Unknown });
+        self.change_outcomes.push(ChangeOutcome { change: first_step, fate: Fate::Unknown });
     }
 
     /// Makes a learner a voter when it has caught up, if promotion is automatic (thesis §4.2.1).
@@ -270,15 +282,19 @@ impl Node {
         // A learner must keep up with the log, and its state machine must not lag far behind.
         let learners = self.configurations.current().learners();
         let now = self.now;
-        let lags = |applied| {
+        let lags_far = |applied| {
             !is_apply_lag_within_limit(&self.log, self.commit_index, &self.config, applied)
         };
         let mut ready = None;
         for peer in &mut leader.peers {
-            let is_eligible = learners.binary_search(&peer.id).is_ok()
-                && peer.is_active(now, within)
-                && !peer.applied.is_some_and(lags);
-            if is_eligible && peer.has_caught_up(last, now, within) {
+            let is_learner = learners.binary_search(&peer.id).is_ok();
+            if !is_learner || !peer.is_active(now, within) || peer.applied.is_some_and(lags_far) {
+                continue;
+            }
+            // The learner has caught up if it stores the entries up to `last` in less than
+            // `within`. One call starts that measurement, and a later call sees the result.
+            let has_caught_up = peer.has_caught_up(last, now, within);
+            if has_caught_up {
                 ready = Some(peer.id);
                 break;
             }
@@ -290,7 +306,7 @@ impl Node {
         let target = self.membership().with_voter(learner);
         if self.check_membership_change(&target, None).is_ok() {
             self.events.push(Event::Promoting { learner });
-            self.begin_membership_change(Timestamp(0), &target);
+            self.begin_membership_change(NO_TIMESTAMP, &target);
         }
     }
 }

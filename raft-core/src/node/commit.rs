@@ -21,10 +21,16 @@ impl Node {
     /// the log, is on its way to the disk.
     #[must_use]
     pub fn durable_commit(&self) -> Option<DurableCommit> {
+        if !self.outbox.is_durable(self.hard_state) {
+            return None;
+        }
         let index = self.commit_index.min(self.log.durable_index());
-        let position = LogPosition::new(self.log.term_at(index)?, index);
-        let term = self.hard_state.term;
-        self.outbox.is_durable(self.hard_state).then_some(DurableCommit { position, term })
+        let Some(entry_term) = self.log.term_at(index) else {
+            // A snapshot has replaced the log, and is not durable yet.
+            return None;
+        };
+        let position = LogPosition::new(entry_term, index);
+        Some(DurableCommit { position, term: self.hard_state.term })
     }
 
     /// Tells a newly started node what it knew to be committed before its restart. It then hands
@@ -44,16 +50,19 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return;
         };
-        let holds = |id| {
+        let durable_index_of = |id| {
             if id == self.config.id {
-                self.log.durable_index() // This disk counts like that of any voter.
+                // The leader's own entries count only once they are on disk, like a follower's.
+                self.log.durable_index()
             } else {
                 leader.peer(id).map_or(LogIndex(0), |peer| peer.match_index)
             }
         };
-        let held = self.membership().quorum_value(holds);
-        if held > self.commit_index && self.log.term_at(held) == Some(self.hard_state.term) {
-            self.set_commit_index(held);
+        let on_majority = self.membership().quorum_value(durable_index_of);
+        if on_majority > self.commit_index
+            && self.log.term_at(on_majority) == Some(self.hard_state.term)
+        {
+            self.set_commit_index(on_majority);
         }
     }
 
@@ -63,7 +72,8 @@ impl Node {
         let Role::Follower(FollowerState { leader: Some(leader), .. }) = &self.role else {
             return;
         };
-        let commit = leader_commit.min(leader.verified);
+        let matches_up_to = leader.verified;
+        let commit = leader_commit.min(matches_up_to);
         if commit > self.commit_index {
             self.set_commit_index(commit);
         }
@@ -87,11 +97,13 @@ impl Node {
         if last < first {
             return; // The proposal is empty.
         }
-        match self.proposals.back_mut() {
-            Some((_, end)) if end.term == first.term && end.index.next() == first.index => {
-                *end = last;
-            }
-            _ => self.proposals.push_back((first, last)),
+        if let Some((_run_first, run_last)) = self.proposals.back_mut()
+            && run_last.term == first.term
+            && run_last.index.next() == first.index
+        {
+            *run_last = last;
+        } else {
+            self.proposals.push_back((first, last));
         }
     }
 
@@ -107,30 +119,36 @@ impl Node {
     /// superseded: no log that can win holds it any more.
     fn resolve_proposals(&mut self) {
         while let Some((first, last)) = self.proposals.front().copied() {
-            let reached = first.index <= self.commit_index;
-            if !reached && !self.can_never_commit(first) {
-                return;
+            let is_reached = first.index <= self.commit_index;
+            let is_superseded = if is_reached {
+                // If another entry was committed in place of the run's first entry, no log that
+                // can still win an election has any entry of the run.
+                !self.log.contains(first)
+            } else {
+                self.can_never_commit(first)
+            };
+            if !is_reached && !is_superseded {
+                return; // The oldest run is still undecided.
             }
             self.proposals.pop_front();
-            if !reached || !self.log.contains(first) {
-                let fate = Fate::Superseded;
-                self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
+            if is_superseded {
+                self.report_proposal_fate(first, last, Fate::Superseded);
                 continue;
             }
 
-            // The run begins with committed entries. They end at the commit index, at the end of
-            // the run, or where the log goes on with a later term. The rest of the run returns to
-            // the queue, and is examined again.
-            let end = LogPosition::new(first.term, last.index.min(self.commit_index));
-            let committed = if self.log.contains(end) {
-                end
+            // The run's first entry is committed. Find the last one that is.
+            let last_reached = LogPosition::new(first.term, last.index.min(self.commit_index));
+            let last_committed = if self.log.contains(last_reached) {
+                last_reached
             } else {
-                self.log.find_conflict_by_term(end.index, first.term)
+                // A later leader has replaced the end of the run. This finds the last entry of the
+                // run's term that is left in the log.
+                self.log.find_conflict_by_term(last_reached.index, first.term)
             };
-            let fate = Fate::Committed;
-            self.proposal_outcomes.push(ProposalOutcome { first, last: committed, fate });
-            if committed < last {
-                let rest = LogPosition::new(first.term, committed.index.next());
+            self.report_proposal_fate(first, last_committed, Fate::Committed);
+            if last_committed < last {
+                // The next iteration examines the rest of the run.
+                let rest = LogPosition::new(first.term, last_committed.index.next());
                 self.proposals.push_front((rest, last));
             }
         }
@@ -140,30 +158,36 @@ impl Node {
     /// of its last entry, which is all that the node knows of the entries in it.
     pub(super) fn resolve_proposals_by_snapshot(&mut self, snapshot: LogPosition) {
         while let Some((first, last)) = self.proposals.front().copied() {
-            let is_after = first.index > snapshot.index;
-            if is_after && first.term >= snapshot.term {
-                return;
+            let begins_after_snapshot = first.index > snapshot.index;
+            if begins_after_snapshot && first.term >= snapshot.term {
+                return; // The run may still be committed after the snapshot.
             }
             self.proposals.pop_front();
-            if is_after {
-                // The run lies after a committed entry of a later term, so it can never be
-                // committed. The next run may begin at a lower index, within the snapshot.
-                let fate = Fate::Superseded;
-                self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
+            if begins_after_snapshot {
+                // The run would follow a committed entry of a later term, which is impossible. The
+                // loop goes on, because a newer run may begin at a lower index.
+                self.report_proposal_fate(first, last, Fate::Superseded);
                 continue;
             }
 
-            // The run begins at an index that the snapshot covers. Terms never fall along a log, so
-            // the snapshot contains no entry of a later term than its last one. It may or may not
-            // contain entries of any other run.
-            let fate = if first.term > snapshot.term { Fate::Superseded } else { Fate::Unknown };
-            let end = last.min(LogPosition::new(last.term, snapshot.index));
-            self.proposal_outcomes.push(ProposalOutcome { first, last: end, fate });
-            if end < last {
+            // The run begins at an index that the snapshot covers.
+            let fate = if first.term > snapshot.term {
+                Fate::Superseded // The snapshot has no entry of so late a term.
+            } else {
+                Fate::Unknown // The snapshot may have these entries, or others in their place.
+            };
+            let last_covered = LogPosition::new(last.term, last.index.min(snapshot.index));
+            self.report_proposal_fate(first, last_covered, fate);
+            if last_covered < last {
+                // The next iteration examines the rest of the run.
                 let rest = LogPosition::new(first.term, snapshot.index.next());
                 self.proposals.push_front((rest, last));
             }
         }
+    }
+
+    fn report_proposal_fate(&mut self, first: LogPosition, last: LogPosition, fate: Fate) {
+        self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
     }
 
     /// Hands out committed entries, each once. As backpressure, it limits the bytes that are handed
@@ -172,19 +196,21 @@ impl Node {
         if self.handed_out == self.commit_index {
             return;
         }
-        let unapplied = self.log.bytes_between(self.applied, self.handed_out);
-        let room = self.config.unapplied_bytes_max.saturating_sub(unapplied);
+        let unapplied_bytes = self.log.bytes_between(self.applied, self.handed_out);
+        let room = self.config.unapplied_bytes_max.saturating_sub(unapplied_bytes);
         let from = self.handed_out.next();
 
         // The log stores entries in batches. A node that keeps up hands out exactly the last one.
         if let Some(batch) = self.log.last_batch_if_exact_range(from, self.commit_index, room) {
             self.handed_out = self.commit_index;
-            return out.push(batch.clone());
+            out.push(batch.clone());
+            return;
         }
 
-        // If everything is applied, one entry always goes out, however large it is.
-        let next_bytes = self.log.get(from).map_or(0, Entry::size_bytes);
-        if next_bytes > room && unapplied > 0 {
+        // An entry that does not fit waits until the caller has applied more. But if everything is
+        // applied, waiting makes no more room. Then `slices_in_range` returns the entry anyway.
+        let next_entry_bytes = self.log.get(from).map_or(0, Entry::size_bytes);
+        if next_entry_bytes > room && unapplied_bytes > 0 {
             return;
         }
         for batch in self.log.slices_in_range(from, self.commit_index, room) {

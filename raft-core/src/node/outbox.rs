@@ -141,21 +141,27 @@ impl Outbox {
     /// Notes a receipt. Returns how far the log is durable now, or `None` if the oldest write still
     /// lacks its receipt. Fails if no write in flight waits for this receipt.
     fn on_write_receipt(&mut self, ticket: &WriteId) -> Result<Option<LogIndex>, Ignored> {
-        let known = self.writes.iter_mut().find(|write| {
+        let awaits_this_receipt = |write: &WriteInFlight| {
             Some(self.boot_id) == ticket.boot_id
                 && write.number == ticket.number
                 && write.mark == ticket.mark
                 && !write.arrived
-        });
-        known.ok_or(Ignored::ForeignReceipt)?.arrived = true;
-        let mut covers = None;
-        while self.writes.front().is_some_and(|write| write.arrived) {
-            if let Some(write) = self.writes.pop_front() {
-                self.durable = write.hard_state;
-                covers = Some(write.covers);
-            }
+        };
+        let Some(place) = self.writes.iter().position(awaits_this_receipt) else {
+            return Err(Ignored::ForeignReceipt);
+        };
+        self.writes[place].arrived = true;
+
+        // Writes count in order, up to the first one that still lacks its receipt.
+        let mut durable_index = None;
+        while let Some(write) = self.writes.front()
+            && write.arrived
+        {
+            self.durable = write.hard_state;
+            durable_index = Some(write.covers);
+            self.writes.pop_front();
         }
-        Ok(covers)
+        Ok(durable_index)
     }
 }
 
@@ -170,7 +176,8 @@ impl Node {
     /// Takes all changes that no write has handed out yet, as one write: the vote, the snapshot,
     /// the truncation, the entries.
     pub(super) fn take_write(&mut self) -> Write {
-        let hard_state = (self.hard_state != self.outbox.written).then_some(self.hard_state);
+        let has_vote_record_changed = self.hard_state != self.outbox.written;
+        let hard_state = if has_vote_record_changed { Some(self.hard_state) } else { None };
         let snapshot = self.snapshots.unwritten.take().map(Box::new);
         let (truncate_from, entries) = self.log.take_unwritten();
         let mark = LogMark { term: self.hard_state.term, index: self.log.last().index };
@@ -199,25 +206,29 @@ impl Node {
 
     /// Handles the receipt of a durable write.
     pub(super) fn on_written(&mut self, receipt: &Receipt) {
-        let durable_before = self.outbox.durable;
-        let oldest_write = self.outbox.oldest_write();
-        match self.outbox.on_write_receipt(&receipt.ticket) {
-            Ok(Some(index)) => {
-                self.log.set_durable_index(index);
-                // The election backoff needs to know how long this disk takes to store a vote.
-                if self.outbox.durable != durable_before
-                    && self.leader().is_none()
-                    && let Some(since) = oldest_write
-                {
-                    self.backoff
-                        .on_vote_stored(self.now.since(since), self.config.election_timeout);
-                }
-                self.compare_disk_with_commit();
-                self.count_own_vote();
-                self.advance_commit_index(); // This disk counts like that of any voter.
-            }
-            Ok(None) => {} // The receipt waits until the earlier writes are durable too.
-            Err(why) => self.report_ignored_input(None, why),
+        let vote_record_before = self.outbox.durable;
+        let oldest_write_since = self.outbox.oldest_write();
+        let durable_index = match self.outbox.on_write_receipt(&receipt.ticket) {
+            Ok(Some(index)) => index,
+            Ok(None) => return, // The receipt waits until the earlier writes are durable too.
+            Err(why) => return self.report_ignored_input(None, why),
+        };
+        self.log.set_durable_index(durable_index);
+
+        // Elections get more time if disks are slow, so the node measures how long its disk takes
+        // to store a vote record while there is no leader.
+        let has_stored_vote_record = self.outbox.durable != vote_record_before;
+        if has_stored_vote_record
+            && self.leader().is_none()
+            && let Some(since) = oldest_write_since
+        {
+            self.backoff.on_vote_stored(self.now.since(since), self.config.election_timeout);
         }
+
+        // A leader steps down if its disk stays behind the commit index for too long.
+        self.compare_disk_with_commit();
+        // A candidate's own vote and a leader's own entries count only once they are durable.
+        self.count_own_vote();
+        self.advance_commit_index();
     }
 }

@@ -40,10 +40,10 @@ pub(super) enum Requester {
 /// the leader *sent* the last round that a majority has answered (thesis §6.4.1).
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Lease {
-    /// The rounds that no majority has answered yet, and when the leader sent them.
-    sent: VecDeque<(Round, Instant)>,
-    /// When the leader sent the last confirmed round: the start of the lease.
-    from: Option<Instant>,
+    /// The rounds that no majority has answered yet, and when the leader sent them, oldest first.
+    unconfirmed: VecDeque<(Round, Instant)>,
+    /// When the leader sent the last confirmed round; `None` until a round is confirmed.
+    start: Option<Instant>,
     /// Whether the leader has told another node to campaign. Followers vote in that election
     /// without waiting, and it may come at any time.
     revoked: bool,
@@ -56,27 +56,30 @@ impl Lease {
 
     /// The lease of a leader that was elected at `now`, when its first round begins.
     pub(super) fn new(now: Instant) -> Self {
-        Self { sent: VecDeque::from([(Round(1), now)]), from: None, revoked: false }
+        Self { unconfirmed: VecDeque::from([(Round(1), now)]), start: None, revoked: false }
     }
 
     pub(super) fn on_round_sent(&mut self, round: Round, now: Instant) {
-        if self.sent.len() == Self::ROUNDS_MAX {
-            self.sent.pop_front();
+        if self.unconfirmed.len() == Self::ROUNDS_MAX {
+            self.unconfirmed.pop_front();
         }
-        self.sent.push_back((round, now));
+        self.unconfirmed.push_back((round, now));
     }
 
-    /// Notes that a majority has answered `round`, which confirms all earlier rounds as well.
-    pub(super) fn on_round_confirmed(&mut self, round: Round) {
-        while let Some(&(_, at)) = self.sent.front().filter(|(sent, _)| *sent <= round) {
-            self.from = Some(at);
-            self.sent.pop_front();
+    /// Notes that a majority has answered the round `confirmed`, which confirms all earlier rounds
+    /// as well.
+    pub(super) fn on_round_confirmed(&mut self, confirmed: Round) {
+        while let Some(&(round, sent_at)) = self.unconfirmed.front()
+            && round <= confirmed
+        {
+            self.start = Some(sent_at);
+            self.unconfirmed.pop_front();
         }
     }
 
-    /// Forgets all times, for model checking, where leases are off.
+    /// Forgets all times. This is for the model checker, which runs without leases.
     pub(super) fn clear(&mut self) {
-        *self = Self { sent: VecDeque::new(), from: None, revoked: false };
+        *self = Self { unconfirmed: VecDeque::new(), start: None, revoked: false };
     }
 
     /// Ends the lease for the rest of the term.
@@ -85,15 +88,15 @@ impl Lease {
     }
 
     pub(super) fn check_invariants(&self) {
-        assert!(self.sent.len() <= Self::ROUNDS_MAX, "unconfirmed rounds pile up");
+        assert!(self.unconfirmed.len() <= Self::ROUNDS_MAX, "unconfirmed rounds pile up");
     }
 
     /// Whether the lease holds at `now`. `duration` is its length, or `None` if leases are off.
     pub(super) fn is_valid(&self, now: Instant, duration: Option<Duration>) -> bool {
-        let (Some(from), Some(duration)) = (self.from, duration) else {
+        let (Some(start), Some(duration)) = (self.start, duration) else {
             return false;
         };
-        !self.revoked && now < from.after(duration)
+        !self.revoked && now < start.after(duration)
     }
 }
 
@@ -119,7 +122,7 @@ pub(super) struct FollowerReads {
     /// Reads for which this node has not asked the leader yet.
     pub(super) queued: Vec<ReadId>,
     /// Whether one of these reads does not accept an answer from the leader's lease.
-    pub(super) queued_strict: bool,
+    pub(super) queued_refuse_lease: bool,
     /// The request that the leader has not answered yet.
     pub(super) asked: Option<ReadIndexRequest>,
 }
@@ -130,7 +133,7 @@ pub(super) struct FollowerReads {
 pub(super) struct ReadIndexRequest {
     pub(super) ticket: RequestId,
     /// Whether the leader may answer from its lease.
-    pub(super) lease: bool,
+    pub(super) accepts_lease: bool,
     /// This node's commit index when it first sent the request. A lower answer shows that the
     /// leader lacks committed entries.
     pub(super) commit: LogIndex,

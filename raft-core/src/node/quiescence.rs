@@ -42,20 +42,28 @@ impl Node {
     #[doc(alias = "hibernate")]
     #[must_use]
     pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {
-        // A read that waits for an index has a deadline, and the download of a snapshot repeats its
-        // requests. Both need the timer.
-        let is_settled = self.commit_index == self.log.last().index
-            && self.membership().contains(self.config.id)
-            && self.min_index_reads.is_empty()
-            && self.snapshots.next_request_at() == Instant::FAR_FUTURE;
-        is_settled
-            && match &self.role {
-                Role::Leader(leader) => self.is_idle_leader(leader, since, is_down),
-                Role::Follower(FollowerState { leader: Some(leader), reads, .. }) => {
-                    reads.len() == 0 && !is_down(leader.id)
-                }
-                Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => false,
+        let has_uncommitted_entries = self.commit_index != self.log.last().index;
+        let is_member = self.membership().contains(self.config.id);
+        if has_uncommitted_entries || !is_member {
+            return false;
+        }
+
+        // A read that waits for a certain index needs the timer for its deadline. The download of
+        // a snapshot needs the timer to repeat a request.
+        let has_read_deadline = !self.min_index_reads.is_empty();
+        let awaits_snapshot_chunk = self.snapshots.next_request_at() != Instant::FAR_FUTURE;
+        if has_read_deadline || awaits_snapshot_chunk {
+            return false;
+        }
+
+        match &self.role {
+            Role::Leader(leader) => self.is_idle_leader(leader, since, is_down),
+            Role::Follower(FollowerState { leader: Some(leader), reads, .. }) => {
+                reads.len() == 0 && !is_down(leader.id)
             }
+            // A node without a leader needs the timer for the next election.
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => false,
+        }
     }
 
     fn is_idle_leader(
@@ -64,36 +72,53 @@ impl Node {
         since: Instant,
         is_down: impl Fn(NodeId) -> bool,
     ) -> bool {
-        // The leader checks whether a learner has caught up only at a heartbeat or an answer. So a
-        // learner that waits for its promotion needs further heartbeats.
-        let awaits_promotion = |id| {
-            self.config.promotion == Promotion::WhenCaughtUp && !self.membership().is_voter(id)
-        };
-        let needs_nothing = |peer: &Progress| {
-            let is_peer_down = is_down(peer.id);
-            // The leader keeps sending to a removed peer for a while, and drops it at a heartbeat.
-            if peer.departing.is_some() {
+        let has_own_work = self.applied != self.commit_index
+            || self.outbox.oldest_write().is_some()
+            || !leader.reads.is_empty()
+            || leader.transfer.is_some();
+        if has_own_work {
+            return false;
+        }
+        for peer in &leader.peers {
+            if self.peer_needs_timer(leader, peer, since, is_down(peer.id)) {
                 return false;
             }
-            if is_peer_down {
-                // Wait until the peer has been silent for so long that `Node::status` no longer
-                // shows it as active. The clock of an idle node stands still.
-                return !peer.is_active(self.now, self.contact_timeout(leader));
-            }
-            peer.match_index == self.commit_index
-                && peer.commit_told == self.commit_index
-                && peer.last_contact > since
-                && peer.has_answered_since_added()
-                && !awaits_promotion(peer.id)
-                && self.lagging_peer_applied_index(peer).is_none()
-        };
+        }
+        // A leader without a majority needs the timer to step down.
+        self.membership().is_quorum(|id| id == self.config.id || !is_down(id))
+    }
 
-        self.applied == self.commit_index
-            && self.outbox.oldest_write().is_none()
-            && leader.reads.is_empty()
-            && leader.transfer.is_none()
-            && leader.peers.iter().all(needs_nothing)
-            && self.membership().is_quorum(|id| id == self.config.id || !is_down(id))
+    /// Whether the leader must keep its timer, and so its heartbeats, for the sake of `peer`.
+    fn peer_needs_timer(
+        &self,
+        leader: &Leader,
+        peer: &Progress,
+        since: Instant,
+        is_down: bool,
+    ) -> bool {
+        // The leader keeps sending to a removed peer for a while, and drops it at a heartbeat.
+        let is_removed = peer.departing.is_some();
+        if is_removed {
+            return true;
+        }
+        if is_down {
+            // The clock of an idle node stands still, so `Node::status` would go on showing the
+            // peer as active. The leader stays awake until the peer counts as inactive.
+            return peer.is_active(self.now, self.contact_timeout(leader));
+        }
+
+        let is_up_to_date =
+            peer.match_index == self.commit_index && peer.commit_told == self.commit_index;
+        // An answer from before the peer was added may come from a removed node with the same id.
+        let has_answered = peer.last_contact > since && peer.has_answered_since_added();
+        // The leader checks whether a learner has caught up only at a heartbeat or an answer.
+        let awaits_promotion = self.config.promotion == Promotion::WhenCaughtUp
+            && !self.membership().is_voter(peer.id);
+
+        !is_up_to_date
+            || !has_answered
+            || awaits_promotion
+            || self.lagging_peer_applied_index(peer).is_some()
     }
 
     /// Restarts the timers of a node that was [idle](Self::is_idle) until `now`, as if it had just

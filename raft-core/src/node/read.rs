@@ -39,32 +39,41 @@ impl Node {
         if let Consistency::AtLeast(index) = consistency {
             self.start_min_index_read(id, index)?;
         } else {
-            self.start_linearizable_read(id, consistency == Consistency::Lease)?;
+            let accepts_lease = consistency == Consistency::Lease;
+            self.start_linearizable_read(id, accepts_lease)?;
         }
         self.reads_taken = id.0;
         Ok(id)
     }
 
-    /// Answers a read from the lease, if `lease` allows that and the lease holds. Otherwise it
-    /// queues the read, and the next poll starts a round or asks the leader.
-    fn start_linearizable_read(&mut self, id: ReadId, lease: bool) -> Result<(), ReadRefused> {
+    /// Answers a read from the lease, if possible. Otherwise the read is queued. When the caller
+    /// next polls the node for output, a leader starts a round, and a follower asks its leader.
+    fn start_linearizable_read(
+        &mut self,
+        id: ReadId,
+        accepts_lease: bool,
+    ) -> Result<(), ReadRefused> {
         let max = self.config.waiting_reads_max;
-        if lease && self.lease_holds() {
+        if accepts_lease && self.lease_holds() {
             self.answer_read(Requester::Here(id), Ok(self.commit_index));
             return Ok(());
         }
         match &mut self.role {
-            Role::Leader(leader) if leader.reads.len() < max => {
-                leader
-                    .reads
-                    .push_back(PendingRead { asker: Requester::Here(id), confirmation: None });
+            Role::Leader(leader) => {
+                if leader.reads.len() >= max {
+                    return Err(ReadRefused::Busy);
+                }
+                let read = PendingRead { asker: Requester::Here(id), confirmation: None };
+                leader.reads.push_back(read);
             }
-            Role::Follower(FollowerState { leader: Some(_), reads, .. }) if reads.len() < max => {
+            Role::Follower(FollowerState { leader: Some(_), reads, .. }) => {
+                if reads.len() >= max {
+                    return Err(ReadRefused::Busy);
+                }
                 reads.queued.push(id);
-                reads.queued_strict |= !lease;
-            }
-            Role::Leader(_) | Role::Follower(FollowerState { leader: Some(_), .. }) => {
-                return Err(ReadRefused::Busy);
+                if !accepts_lease {
+                    reads.queued_refuse_lease = true;
+                }
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                 return Err(ReadRefused::NoLeader);
@@ -113,7 +122,7 @@ impl Node {
             } else if until <= now {
                 Err(ReadRefused::NotReached { commit })
             } else {
-                return true;
+                return true; // The read keeps waiting.
             };
             read_outcomes.push(ReadOutcome { id, index: outcome });
             false
@@ -126,12 +135,14 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let under_way = leader.reads.front().is_some_and(|read| read.confirmation.is_some());
-        // A leader does not know the commit index until an entry of its own term is committed
-        // (thesis §6.4).
-        if leader.reads.is_empty() || under_way || self.commit_index < leader.opening {
+        let Some(oldest_read) = leader.reads.front() else {
+            return;
+        };
+        let is_round_under_way = oldest_read.confirmation.is_some();
+        if is_round_under_way || self.commit_index < leader.opening {
             return;
         }
+        // Each read waits for the round that starts here, and then gets the present commit index.
         let confirmation = Some((leader.round.next(), self.commit_index));
         for read in &mut leader.reads {
             read.confirmation = confirmation;
@@ -146,21 +157,19 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let leases = self.config.lease_clock_drift_ppm.is_some();
-        if leader.reads.is_empty() && !leases {
+        let uses_leases = self.config.lease_clock_drift_ppm.is_some();
+        if leader.reads.is_empty() && !uses_leases {
             return;
         }
         let confirmed = confirmed_round(self.configurations.current(), leader);
         leader.lease.on_round_confirmed(confirmed);
 
         let mut answers = Vec::new();
-        while let Some(PendingRead { asker, confirmation: Some((round, index)) }) =
-            leader.reads.front()
+        while let Some(read) = leader.reads.front()
+            && let Some((round, read_index)) = read.confirmation
+            && round <= confirmed
         {
-            if *round > confirmed {
-                break;
-            }
-            answers.push((*asker, *index));
+            answers.push((read.asker, read_index));
             leader.reads.pop_front();
         }
         for (asker, index) in answers {
@@ -180,7 +189,7 @@ impl Node {
     }
 
     pub(super) fn fail_follower_reads(&mut self, reads: FollowerReads, why: ReadRefused) {
-        let FollowerReads { queued, queued_strict: _, asked } = reads;
+        let FollowerReads { queued, queued_refuse_lease: _, asked } = reads;
         let asked = asked.map_or(Vec::new(), |asked| asked.reads);
         for id in asked.into_iter().chain(queued) {
             self.answer_read(Requester::Here(id), Err(why));
@@ -207,16 +216,21 @@ impl Node {
             return;
         }
 
-        // The seed tells this start of the node from earlier ones, so that an answer to a request
-        // from before a restart matches no ticket.
+        // The ticket matches the answer to the request. `seed` is a random number that differs at
+        // each start of the node, so an answer to a request from before a restart matches nothing.
         self.request_count += 1;
         let ticket = RequestId { boot_id: self.config.seed, number: self.request_count };
-        let queued = core::mem::take(&mut reads.queued);
-        let lease = !core::mem::take(&mut reads.queued_strict);
-        let commit = self.commit_index;
-        reads.asked = Some(ReadIndexRequest { ticket, lease, commit, reads: queued, retry_due });
+        let accepts_lease = !reads.queued_refuse_lease;
+        reads.queued_refuse_lease = false;
+        reads.asked = Some(ReadIndexRequest {
+            ticket,
+            accepts_lease,
+            commit: self.commit_index,
+            reads: core::mem::take(&mut reads.queued),
+            retry_due,
+        });
         let to = leader.id;
-        self.send(to, Message::ReadIndex { ticket, lease });
+        self.send(to, Message::ReadIndex { ticket, lease: accepts_lease });
     }
 
     /// Repeats the request to the leader, because it or its answer may have been lost. The same
@@ -236,38 +250,44 @@ impl Node {
             return self.become_follower(self.hard_state.term);
         }
 
-        let Some(asked) = reads.asked.as_mut().filter(|asked| asked.retry_due <= now) else {
+        let Some(asked) = &mut reads.asked else {
             return;
         };
+        if now < asked.retry_due {
+            return;
+        }
         asked.retry_due = next_retry;
-        let (to, ticket, lease) = (leader.id, asked.ticket, asked.lease);
+        let (to, ticket, lease) = (leader.id, asked.ticket, asked.accepts_lease);
         self.send(to, Message::ReadIndex { ticket, lease });
     }
 
-    /// Handles a follower's request for an index to read at.
-    pub(super) fn on_read_index(&mut self, from: NodeId, ticket: RequestId, lease: bool) {
-        let asker = Requester::Follower { id: from, ticket };
-        let max = self.config.waiting_reads_max;
-        let is_confirmed =
-            (lease && self.lease_holds()) || self.read_request_completes_quorum(from);
-
-        // The arms that accept the request return. The others give the reason for a refusal.
-        let why = match &mut self.role {
-            Role::Leader(leader) if leader.peer(from).is_none() => Ignored::NotAMember,
-            Role::Leader(leader) if is_confirmed => {
-                leader.drop_previous_read_request(from);
-                return self.answer_read(asker, Ok(self.commit_index));
-            }
-            Role::Leader(leader) if leader.reads.iter().any(|read| read.asker == asker) => {
-                return; // The follower repeated a request whose round is under way.
-            }
-            Role::Leader(leader) if leader.reads.len() < max => {
-                leader.drop_previous_read_request(from);
-                return leader.reads.push_back(PendingRead { asker, confirmation: None });
-            }
-            Role::Leader(_) => Ignored::Busy,
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => Ignored::NotLeader,
+    /// Handles a follower's request for a read index.
+    pub(super) fn on_read_index(&mut self, from: NodeId, ticket: RequestId, accepts_lease: bool) {
+        let needs_no_round =
+            (accepts_lease && self.lease_holds()) || self.read_request_completes_quorum(from);
+        let Role::Leader(leader) = &mut self.role else {
+            return self.refuse_read_request(from, ticket, Ignored::NotLeader);
         };
+        if leader.peer(from).is_none() {
+            return self.refuse_read_request(from, ticket, Ignored::NotAMember);
+        }
+
+        let asker = Requester::Follower { id: from, ticket };
+        if needs_no_round {
+            leader.drop_previous_read_request(from);
+            return self.answer_read(asker, Ok(self.commit_index));
+        }
+        if leader.reads.iter().any(|read| read.asker == asker) {
+            return; // The follower has repeated a request that is waiting already.
+        }
+        if leader.reads.len() >= self.config.waiting_reads_max {
+            return self.refuse_read_request(from, ticket, Ignored::Busy);
+        }
+        leader.drop_previous_read_request(from);
+        leader.reads.push_back(PendingRead { asker, confirmation: None });
+    }
+
+    fn refuse_read_request(&mut self, from: NodeId, ticket: RequestId, why: Ignored) {
         self.send(from, Message::ReadIndexReply { ticket, index: None });
         self.report_ignored_input(Some(from), why);
     }
@@ -293,8 +313,11 @@ impl Node {
         else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
-        let Some(asked) = reads.asked.take_if(|asked| leader.id == from && asked.ticket == ticket)
-        else {
+        if leader.id != from {
+            return self.report_ignored_input(Some(from), Ignored::StaleReply);
+        }
+        // Only the answer with the right ticket ends the open request.
+        let Some(asked) = reads.asked.take_if(|asked| asked.ticket == ticket) else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
 

@@ -276,23 +276,26 @@ impl Node {
 
     /// When this node campaigns, or `FAR_FUTURE` if it may not.
     pub(super) fn election_timer(&self) -> Instant {
-        let due = self.election_deadline.after(self.election_backoff()).max(self.campaigns_from);
-        if self.may_campaign() { due } else { Instant::FAR_FUTURE }
+        if !self.may_campaign() {
+            return Instant::FAR_FUTURE;
+        }
+        // The backoff lengthens the timeout where elections have proved slow. The caller can
+        // forbid campaigns before `campaigns_from`.
+        self.election_deadline.after(self.election_backoff()).max(self.campaigns_from)
     }
 
-    /// Whether this node may campaign. All of these must hold:
-    ///
-    /// - There is a next term.
-    /// - Its disk does not hang.
-    /// - Its log has again all entries that it may have acknowledged and lost.
-    /// - The member with its id in the configuration is this node, not another that had the id.
-    /// - It is a voter. A configuration without this node counts only once it is committed. Until
-    ///   then its log may be the only one that can win, and the others need it to (thesis §4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
-        self.hard_state.term < TERM_MAX
+        let has_next_term = self.hard_state.term < TERM_MAX;
+        // A disk can lose entries that the node has acknowledged. `lost` is the last such entry,
+        // and the node must not lead without it.
+        let has_regained_lost_entries = self.log.last() >= self.lost();
+        has_next_term
             && !self.is_disk_stalled()
-            && self.log.last() >= self.lost()
+            && has_regained_lost_entries
+            // An id can be reused, so the member with this id may be another node.
             && self.configurations.matches_node_identity(&self.config)
+            // A voter that is being removed may campaign until its removal is committed. Its log
+            // may be the only one that can win an election (thesis §4.2.2).
             && self.configurations.is_possible_voter(self.config.id, self.commit_index)
     }
 }

@@ -42,34 +42,33 @@ const WAIT_DECAY: u32 = 16;
 pub(super) struct Download {
     pub(super) snapshot: Snapshot,
     source: NodeId,
-    /// How many bytes of it the storage has; `None` until the storage has reported that.
-    held: Option<u64>,
-    /// The offset up to which chunks were passed to the storage.
+    /// How many bytes the storage has, by its last report; `None` until its first report.
+    stored: Option<u64>,
+    /// How many bytes the storage will have once it has stored all chunks that it was given.
     received: u64,
-    /// How many of those chunks the storage has not answered yet.
-    storing: u64,
-    /// Whether the storage has lost its bytes.
+    /// For how many chunks the storage has not reported yet.
+    chunks_storing: u64,
+    /// Whether the storage has lost the bytes of this download.
     is_discarded: bool,
-    /// Whether a chunk has come that begins after `received`.
+    /// Whether a chunk has come that begins after `received`, so an earlier chunk is missing.
     has_gap: bool,
-    /// How many runs of duplicates may still begin. A *run* is a series of duplicate chunks with
-    /// rising offsets, and each request after a timeout may cause one.
-    runs_expected: u32,
-    /// The end of the last duplicate that belonged to such a run.
-    run_end: u64,
-    /// Whether the storage has reported since the last request, so that the next one is due at
-    /// once.
+    /// How many resends may still begin to arrive: one for each request after a timeout.
+    resends_expected: u32,
+    /// The offset at which the last duplicate chunk of a resend ended.
+    resend_end: u64,
+    /// Whether the storage has reported since the last request. The next request acknowledges
+    /// those bytes, and is due at once.
     is_ack_due: bool,
     /// When to request the next chunk, for the first time or again.
-    ask_due: Instant,
+    request_due: Instant,
     /// How long the node has lately waited for a chunk.
-    wait: Duration,
-    /// How long a chunk may take before the node requests it again: on a slow link it takes long,
-    /// and a second copy would make that worse.
+    recent_wait: Duration,
+    /// How long a chunk may take before the node requests it again. This adapts to the link,
+    /// because a needless second copy would make a slow link slower.
     chunk_timeout: Duration,
-    /// Whether the next chunk was requested once or more often, if at all.
-    asked: Option<ChunkAttempts>,
-    /// When the transfer last made progress.
+    /// How often the next chunk was requested; `None` if not at all.
+    attempts: Option<ChunkAttempts>,
+    /// When the last new chunk or the last report of the storage came.
     last_progress: Instant,
 }
 
@@ -92,23 +91,23 @@ impl Download {
         snapshot: Snapshot,
         source: NodeId,
         now: Instant,
-        timeout: Duration,
+        election_timeout: Duration,
     ) -> Self {
         Self {
             snapshot,
             source,
-            held: None,
+            stored: None,
             received: 0,
-            storing: 0,
+            chunks_storing: 0,
             is_discarded: false,
             has_gap: false,
-            runs_expected: 0,
-            run_end: 0,
+            resends_expected: 0,
+            resend_end: 0,
             is_ack_due: false,
-            ask_due: now,
-            wait: Duration::ZERO,
-            chunk_timeout: timeout,
-            asked: None,
+            request_due: now,
+            recent_wait: Duration::ZERO,
+            chunk_timeout: election_timeout,
+            attempts: None,
             last_progress: now,
         }
     }
@@ -119,7 +118,7 @@ impl Download {
 
     /// Whether the node waits for the source, and not for its storage.
     const fn needs_chunk(&self) -> bool {
-        self.held.is_some() && self.storing == 0
+        self.stored.is_some() && self.chunks_storing == 0
     }
 
     /// Whether nothing can happen until the chunk at this offset comes.
@@ -127,50 +126,60 @@ impl Download {
         self.needs_chunk() && offset == self.received
     }
 
+    /// When the next request is due, or `FAR_FUTURE` while the node waits for its storage.
     pub(super) const fn next_request_at(&self) -> Instant {
-        if self.needs_chunk() { self.ask_due } else { Instant::FAR_FUTURE }
+        if self.needs_chunk() { self.request_due } else { Instant::FAR_FUTURE }
     }
 
     /// Whether the transfer has stood still for so long that the node accepts another snapshot from
     /// `leader` instead. A transfer that waits for the storage is not stalled.
     pub(super) fn is_stalled(&self, now: Instant, leader: NodeId) -> bool {
-        let times = if self.source == leader { CHUNK_RETRIES } else { CHUNK_RETRIES_FORMER_LEADER };
-        self.needs_chunk() && now.since(self.last_progress) >= self.chunk_timeout * times
+        let timeouts =
+            if self.source == leader { CHUNK_RETRIES } else { CHUNK_RETRIES_FORMER_LEADER };
+        self.needs_chunk() && now.since(self.last_progress) >= self.chunk_timeout * timeouts
     }
 
-    /// A leader, perhaps another one, offers the same content: the transfer continues with it.
+    /// Notes that the leader `from` offers this same snapshot. If `from` is a new leader, the
+    /// download continues from there at once.
     pub(super) fn on_offer(&mut self, now: Instant, from: NodeId) {
         if self.source != from {
             self.source = from;
-            self.ask_due = now;
+            self.request_due = now;
         }
-        // The offer shows that this node hears the source, so the backoff of its requests ends.
-        self.ask_due = self.ask_due.min(now.after(self.chunk_timeout));
+        // `poll_request` backs off in case this node cannot hear the source. The offer shows that
+        // it can, so the next request waits for one chunk timeout at most.
+        self.request_due = self.request_due.min(now.after(self.chunk_timeout));
     }
 
-    /// The offset of the next request, if one is due: after a report of the storage, after a gap,
-    /// or after a timeout. It records the request as sent.
+    /// Returns the offset to request, if a request is due, and records that request as sent.
     pub(super) fn poll_request(&mut self, now: Instant) -> Option<u64> {
-        let offset = self.held?;
-        if core::mem::take(&mut self.is_ack_due) {
-            self.asked = Some(ChunkAttempts::Once);
-        } else if self.storing > 0 {
+        let Some(offset) = self.stored else {
+            // The storage has not yet reported where the download begins.
             return None;
-        } else if core::mem::take(&mut self.has_gap) {
-            // Fast retransmit: the node requests the missing chunk at once. That chunk is lost and
-            // not slow, so `asked` stays as it is, and the timeout does not double.
-        } else if self.ask_due <= now && now < Instant::FAR_FUTURE {
-            // A timeout. At `FAR_FUTURE` no later deadline exists, and requests would never end.
-            self.asked = Some(ChunkAttempts::Again);
-            self.runs_expected = self.runs_expected.saturating_add(1);
+        };
+        // At `FAR_FUTURE` no later deadline can be set, so timeouts would repeat without end.
+        let has_timed_out = self.request_due <= now && now < Instant::FAR_FUTURE;
+
+        if self.is_ack_due {
+            self.is_ack_due = false;
+            self.attempts = Some(ChunkAttempts::Once);
+        } else if self.chunks_storing > 0 {
+            return None; // The storage is about to report a later offset.
+        } else if self.has_gap {
+            // Request the missing chunk without waiting for the timeout (fast retransmit). The
+            // chunk is lost and not slow, so this is no attempt that doubles the chunk timeout.
+            self.has_gap = false;
+        } else if has_timed_out {
+            self.attempts = Some(ChunkAttempts::Again);
+            self.resends_expected = self.resends_expected.saturating_add(1);
         } else {
             return None;
         }
 
-        // The source sends a chunk for each request, even if this node hears none of them. So the
-        // pause between requests grows with the time without progress (exponential backoff).
+        // The source may hear this node while this node cannot hear the source. Each request then
+        // wastes a chunk. So the pause between requests grows with the time without progress.
         let backoff = now.since(self.last_progress) / CHUNK_RETRIES;
-        self.ask_due = now.after(self.chunk_timeout.max(backoff));
+        self.request_due = now.after(self.chunk_timeout.max(backoff));
         Some(offset)
     }
 
@@ -185,127 +194,138 @@ impl Download {
         if bytes.is_empty() {
             return Err(Ignored::Malformed);
         }
-        // `known` counts the bytes at the start of the chunk that have arrived before.
-        let known = if self.waits_for(offset) {
-            0
-        } else {
-            self.fit_into_window(now, offset, bytes.len(), config.snapshot_window_bytes)
-                .ok_or(Ignored::StaleSnapshot)?
-        };
+        if !self.waits_for(offset) {
+            // Only pipelining makes any other chunk useful.
+            if !self.has_room_in_window(config.snapshot_window_bytes) {
+                return Err(Ignored::StaleSnapshot);
+            }
+            if offset > self.received {
+                self.has_gap = true;
+                return Err(Ignored::StaleSnapshot);
+            }
+        }
+        // The first `known` bytes of the chunk have arrived before.
+        let known = usize::try_from(self.received - offset).unwrap_or(usize::MAX);
+        if known >= bytes.len() {
+            self.on_duplicate(now, offset, bytes.len());
+            return Err(Ignored::StaleSnapshot);
+        }
         if bytes.len() as u64 > self.snapshot.length - offset {
-            return Err(Ignored::Malformed);
+            return Err(Ignored::Malformed); // The chunk goes beyond the end of the snapshot.
         }
 
-        // The new part is copied, because a slice would keep the whole chunk in memory, which the
-        // window does not account for.
-        let bytes =
-            if known == 0 { bytes.clone() } else { Bytes::copy_from_slice(&bytes[known..]) };
-        let offset = self.received;
-        self.received += bytes.len() as u64;
-        self.storing += 1;
-        // An acknowledgement that is still due names the offset of this chunk. Without pipelining,
-        // the source would answer it with the same chunk again.
-        if config.snapshot_window_bytes == 0 {
+        let new_bytes = if known == 0 {
+            bytes.clone()
+        } else {
+            // A slice would keep the whole chunk in memory, but only the new bytes count against
+            // the window. So they are copied.
+            Bytes::copy_from_slice(&bytes[known..])
+        };
+        let new_offset = self.received;
+        self.received += new_bytes.len() as u64;
+        self.chunks_storing += 1;
+        if !is_pipelined(config) {
+            // An acknowledgement that is still due would request the offset of this very chunk,
+            // and the source would send the chunk again.
             self.is_ack_due = false;
         }
         self.adapt_chunk_timeout(now, config);
         self.last_progress = now;
-        Ok(Incoming::Chunk { snapshot: self.snapshot.id(), offset, bytes })
+        Ok(Incoming::Chunk { snapshot: self.snapshot.id(), offset: new_offset, bytes: new_bytes })
     }
 
-    /// How many bytes at the start of a pipelined chunk have arrived before. `None` if the chunk is
-    /// of no use: the storage has failed or is a whole window behind, or the chunk follows a gap,
-    /// or it is a duplicate.
-    fn fit_into_window(
-        &mut self,
-        now: Instant,
-        offset: u64,
-        length: usize,
-        window: u64,
-    ) -> Option<usize> {
-        let unstored = self.received - self.held?;
-        if self.is_discarded || unstored >= window {
-            return None;
-        }
-        let Some(known) = self.received.checked_sub(offset) else {
-            self.has_gap = true;
-            return None;
-        };
-        let known = usize::try_from(known).ok().filter(|&known| known < length);
-        if known.is_none() {
-            self.on_duplicate(now, offset, length);
-        }
-        known
+    /// Whether the storage can take a chunk ahead of the requests: it is ready, has not failed, and
+    /// has fewer than `window_bytes` still to store. Without pipelining, `window_bytes` is 0.
+    const fn has_room_in_window(&self, window_bytes: u64) -> bool {
+        let Some(stored) = self.stored else { return false };
+        let unstored_bytes = self.received - stored;
+        !self.is_discarded && unstored_bytes < window_bytes
     }
 
-    /// Puts off the timeout for a duplicate that this node's own repeated request can explain.
+    /// Handles a chunk whose bytes have all arrived before.
     ///
-    /// Such duplicates occupy the link and delay the next new chunk. A timeout would then cause
-    /// more of them, for ever. But other duplicates, such as replayed messages, may never end, so
-    /// they must not put off the retry of a lost request.
+    /// After a needless timeout, the source resends chunks that were only slow. These duplicates
+    /// occupy the link and delay the next new chunk. Another timeout would cause another resend,
+    /// and so on for ever. So each duplicate of a resend restarts the timeout.
+    ///
+    /// Other duplicates, such as replayed messages, may never end. They do not restart the timeout,
+    /// or the node might never repeat a lost request.
     fn on_duplicate(&mut self, now: Instant, offset: u64, length: usize) {
-        if offset < self.run_end {
-            // The offset has fallen back, so a new run begins.
-            let Some(left) = self.runs_expected.checked_sub(1) else { return };
-            self.runs_expected = left;
+        // Offsets rise within a resend, so a lower offset cannot belong to the last resend.
+        if offset < self.resend_end {
+            if self.resends_expected == 0 {
+                return; // No request of this node explains the duplicate.
+            }
+            self.resends_expected -= 1;
         }
-        self.run_end = offset + length as u64;
-        self.ask_due = now.after(self.chunk_timeout);
+        self.resend_end = offset + length as u64;
+        self.request_due = now.after(self.chunk_timeout);
     }
 
-    /// Sets how long the next chunk may take. If this one was requested more than once, the node
-    /// cannot tell which request was answered, only that the chunk took longer than expected.
+    /// Sets how long the next chunk may take, when a new chunk has arrived.
     fn adapt_chunk_timeout(&mut self, now: Instant, config: &Config) {
-        let chunk_timeout = match self.asked.take() {
+        let attempts = self.attempts.take();
+        let chunk_timeout = match attempts {
             Some(ChunkAttempts::Once) => {
                 let took = now.since(self.last_progress);
-                self.wait = match config.snapshot_window_bytes {
-                    0 => took,
-                    _ => took.max(self.wait.saturating_sub(self.wait / WAIT_DECAY)),
+                self.recent_wait = if is_pipelined(config) {
+                    let decayed = self.recent_wait.saturating_sub(self.recent_wait / WAIT_DECAY);
+                    took.max(decayed)
+                } else {
+                    took
                 };
-                self.wait * CHUNK_TIMEOUT_FACTOR
+                self.recent_wait * CHUNK_TIMEOUT_FACTOR
             }
+            // The node cannot tell which request was answered, only that the timeout was too short.
             Some(ChunkAttempts::Again) => self.chunk_timeout * 2,
+            // The chunk came ahead of any request, so there is no wait to measure.
             None => return,
         };
-        let timeout = config.election_timeout;
-        self.chunk_timeout = chunk_timeout.clamp(timeout, timeout * ELECTION_TIMEOUTS_MAX);
+        let shortest = config.election_timeout;
+        self.chunk_timeout = chunk_timeout.clamp(shortest, shortest * ELECTION_TIMEOUTS_MAX);
     }
 
-    /// Notes the storage's report that it holds `bytes` bytes of the snapshot.
+    /// Notes the storage's report that it has `bytes` bytes of the snapshot.
     pub(super) fn on_stored(&mut self, now: Instant, bytes: u64) -> Stored {
-        // The first report tells what the storage had before the download. Each later one answers a
-        // chunk, and must show more bytes than the last, or the storage has lost them.
-        let is_answer = self.storing > 0;
-        self.storing = self.storing.saturating_sub(1);
-        if self.held.is_some_and(|held| bytes < held || (is_answer && bytes == held)) {
-            self.is_discarded = true;
+        let is_report_of_chunk = self.chunks_storing > 0;
+        self.chunks_storing = self.chunks_storing.saturating_sub(1);
+        if let Some(before) = self.stored {
+            // The storage shows a failure by a count that falls, or that a chunk does not raise.
+            let has_failed = bytes < before || (is_report_of_chunk && bytes == before);
+            if has_failed {
+                self.is_discarded = true;
+            }
         }
         if self.is_discarded {
-            // The download lasts until the storage has answered all chunks. Otherwise the remaining
-            // answers would be taken for those of the next download.
-            return if self.storing == 0 { Stored::Discarded } else { Stored::Unfinished };
+            // The download lasts until the storage has reported on all chunks. Otherwise the next
+            // download would take the remaining reports for its own.
+            return if self.chunks_storing == 0 { Stored::Discarded } else { Stored::Unfinished };
         }
         if bytes >= self.snapshot.length {
             return Stored::Complete;
         }
 
-        self.held = Some(bytes);
-        self.received = if self.storing == 0 { bytes } else { self.received.max(bytes) };
+        self.stored = Some(bytes);
+        // Chunks that the storage is still working on stay counted in `received`.
+        self.received = if self.chunks_storing == 0 { bytes } else { self.received.max(bytes) };
         self.is_ack_due = true;
-        self.ask_due = now;
+        self.request_due = now;
         self.last_progress = now;
         Stored::Unfinished
     }
 
     /// Removes the times from this state, for model checking (see `Node::normalize_time`).
     pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
-        normalizer.normalize_deadline(&mut self.ask_due, Alarm::Heartbeat);
+        normalizer.normalize_deadline(&mut self.request_due, Alarm::Heartbeat);
         let stall_timeout = timeout * CHUNK_RETRIES;
         normalizer.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Other);
-        self.wait = Duration::ZERO;
+        self.recent_wait = Duration::ZERO;
         self.chunk_timeout = timeout;
-        self.runs_expected = 0;
-        self.run_end = 0;
+        self.resends_expected = 0;
+        self.resend_end = 0;
     }
+}
+
+const fn is_pipelined(config: &Config) -> bool {
+    config.snapshot_window_bytes > 0
 }

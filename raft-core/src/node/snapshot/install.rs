@@ -11,6 +11,7 @@
 
 use bytes::Bytes;
 
+use super::Snapshots;
 use super::download::{Download, Stored};
 use crate::configurations::Configurations;
 use crate::event::{Event, Ignored};
@@ -20,6 +21,13 @@ use crate::node::role::{FollowerState, Role};
 use crate::node::rollback::CompactedTerms;
 use crate::snapshot::{Incoming, LogBase, Snapshot, SnapshotId};
 use crate::types::{LogPosition, NodeId};
+
+impl Snapshots {
+    /// The download in progress, if it is that of the snapshot `id`.
+    fn download_of(&mut self, id: SnapshotId) -> Option<&mut Download> {
+        self.receiving.as_mut().filter(|download| download.snapshot.id() == id)
+    }
+}
 
 impl Node {
     /// Handles the leader's offer of a snapshot, which the leader makes because it has compacted
@@ -49,8 +57,7 @@ impl Node {
         let timeout = self.config.election_timeout;
         match &mut self.snapshots.receiving {
             Some(receiving) if receiving.snapshot == snapshot => receiving.on_offer(now, from),
-            // The content is another one, but the earlier transfer still makes progress, so the
-            // node keeps its chunks.
+            // The node is fetching a different snapshot, and keeps to it while it makes progress.
             Some(receiving) if !receiving.is_stalled(now, from) => {}
             // The storage has lost an earlier download, and the node is backing off. The leader
             // repeats its offer.
@@ -67,7 +74,9 @@ impl Node {
     /// Sends the requests for chunks that are due.
     pub(super) fn request_chunk(&mut self) {
         let (now, commit) = (self.now, self.commit_index);
-        if self.snapshots.receiving.as_ref().is_some_and(|it| it.snapshot.index() <= commit) {
+        if let Some(receiving) = &self.snapshots.receiving
+            && receiving.snapshot.index() <= commit
+        {
             // The log has reached that index without the snapshot.
             return self.snapshots.abort_download();
         }
@@ -89,16 +98,15 @@ impl Node {
         offset: u64,
         bytes: Option<Bytes>,
     ) {
-        // The answer that the snapshot is gone counts only if it is for the chunk that the download
-        // waits for.
-        let expected = |receiving: &&mut Download| {
-            receiving.snapshot.id() == id && (bytes.is_some() || receiving.waits_for(offset))
-        };
-        let Some(receiving) = self.snapshots.receiving.as_mut().filter(expected) else {
+        let Some(receiving) = self.snapshots.download_of(id) else {
             return self.report_ignored_input(Some(from), Ignored::StaleSnapshot);
         };
         let Some(bytes) = bytes else {
-            // The snapshot is gone. The leader has another one, and will offer it.
+            if !receiving.waits_for(offset) {
+                return self.report_ignored_input(Some(from), Ignored::StaleSnapshot);
+            }
+            // If the node that serves the download no longer has the snapshot, the download ends.
+            // The leader has another snapshot, and will offer it.
             if receiving.source() == from {
                 self.snapshots.abort_download();
             }
@@ -113,8 +121,7 @@ impl Node {
     /// Notes how much of a snapshot the storage has.
     pub(in crate::node) fn on_snapshot_stored(&mut self, id: SnapshotId, bytes: u64) {
         let now = self.now;
-        let has_id = |receiving: &&mut Download| receiving.snapshot.id() == id;
-        let Some(receiving) = self.snapshots.receiving.as_mut().filter(has_id) else {
+        let Some(receiving) = self.snapshots.download_of(id) else {
             return self.report_ignored_input(None, Ignored::StaleSnapshot);
         };
         match receiving.on_stored(now, bytes) {
@@ -131,12 +138,12 @@ impl Node {
     /// Installs the snapshot that has arrived and been verified, unless the log has reached it by
     /// itself or this node has become the leader.
     fn install_received_snapshot(&mut self) {
-        let Some(position) = self.snapshots.receiving.as_ref().map(|it| it.snapshot.base.position)
-        else {
+        let Some(receiving) = &self.snapshots.receiving else {
             return;
         };
-        let overtaken = position.index <= self.commit_index || self.log.contains(position);
-        if overtaken || matches!(self.role, Role::Leader(_)) {
+        let position = receiving.snapshot.base.position;
+        let log_has_caught_up = position.index <= self.commit_index || self.log.contains(position);
+        if log_has_caught_up || matches!(self.role, Role::Leader(_)) {
             self.snapshots.abort_download();
             return self.skip_covered_snapshot(position);
         }
@@ -179,13 +186,13 @@ impl Node {
         self.compacted_terms = CompactedTerms::default();
         self.outbox.truncate_from(agreed.next());
 
-        let changed = *self.membership() != membership;
+        let members_changed = *self.membership() != membership;
         // `disks` records which disk each peer was last known to have. The snapshot does not show
         // which members were replaced meanwhile, so the node learns their disks anew, as after a
         // start.
         self.disks.clear();
         self.configurations = Configurations::new(membership_index, membership, []);
-        if changed {
+        if members_changed {
             self.emit_membership_event();
         }
 

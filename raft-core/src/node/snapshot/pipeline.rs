@@ -60,14 +60,18 @@ impl Pipeline {
         config: &Config,
     ) {
         let (next, window) = match self.transfer.take() {
+            // The request acknowledges more bytes.
             Some(upload) if upload.snapshot == snapshot && upload.acknowledged < offset => {
                 let horizon = config.election_timeout.saturating_mul(HORIZON);
                 let decayed = decay(upload.window, now.since(upload.acknowledged_at), horizon);
-                // The decay leaves room for one full chunk. Otherwise, with slow answers,
-                // pipelining would send less than a transfer without it.
-                let kept = decayed.max(upload.window.min(config.snapshot_chunk_bytes_max));
-                (upload.next.max(offset), kept.saturating_add(offset - upload.acknowledged))
+                // The decay does not take the window below one full chunk. Otherwise, with slow
+                // answers, pipelining would send less than a transfer without it.
+                let floor = upload.window.min(config.snapshot_chunk_bytes_max);
+                let newly_acknowledged = offset - upload.acknowledged;
+                let widened = decayed.max(floor).saturating_add(newly_acknowledged);
+                (upload.next.max(offset), widened)
             }
+            // A transfer begins, or a chunk was lost: send from `offset`, with a closed window.
             Some(_) | None => (offset, 0),
         };
         let window = window.min(self.window_max);
@@ -79,20 +83,26 @@ impl Pipeline {
     /// flight, one chunk always fits.
     pub(super) fn next_order(&self, chunk_bytes_max: u64) -> Option<ChunkOrder> {
         let &Upload { snapshot, acknowledged, next, window, .. } = self.transfer.as_ref()?;
-        let bytes_max = (window / CHUNKS_MIN).max(FIRST_CHUNK_BYTES).min(chunk_bytes_max);
-        let bytes_max = bytes_max.min(snapshot.length.saturating_sub(next));
+        let chunk_bytes = (window / CHUNKS_MIN).max(FIRST_CHUNK_BYTES).min(chunk_bytes_max);
+        let unsent_bytes = snapshot.length.saturating_sub(next);
+        let bytes_max = chunk_bytes.min(unsent_bytes);
+        if bytes_max == 0 {
+            return None; // The whole snapshot is sent.
+        }
         let in_flight = next - acknowledged;
-        let has_room = in_flight == 0 || in_flight + bytes_max <= window;
-        let order = ChunkOrder { to: self.to, snapshot, offset: next, bytes_max };
-        (bytes_max > 0 && has_room).then_some(order)
+        if in_flight > 0 && in_flight + bytes_max > window {
+            return None;
+        }
+        Some(ChunkOrder { to: self.to, snapshot, offset: next, bytes_max })
     }
 
     /// Notes that the chunk of `order` was read and sent, with `length` bytes. `length` is `None`
     /// if the storage no longer has the snapshot.
     pub(super) fn on_sent(&mut self, order: &ChunkOrder, length: Option<u64>) {
-        // A request may have moved the window while the storage was reading.
-        let is_next = |it: &&mut Upload| (it.snapshot, it.next) == (order.snapshot, order.offset);
-        let Some(transfer) = self.transfer.as_mut().filter(is_next) else { return };
+        let Some(transfer) = &mut self.transfer else { return };
+        if transfer.snapshot != order.snapshot || transfer.next != order.offset {
+            return; // A request has moved the window while the storage was reading.
+        }
         match length {
             Some(length) => transfer.next += length,
             None => self.transfer = None,

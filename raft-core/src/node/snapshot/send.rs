@@ -13,7 +13,7 @@ use super::{FIRST_CHUNK_BYTES, Pipeline};
 use crate::event::Ignored;
 use crate::message::Message;
 use crate::node::Node;
-use crate::node::role::{Leader, Role};
+use crate::node::role::Role;
 use crate::progress::ReplicationMode;
 use crate::snapshot::{ChunkOrder, SnapshotId};
 use crate::types::NodeId;
@@ -26,10 +26,11 @@ impl Node {
         let window = bytes.min(self.config.snapshot_window_bytes);
         let pipelines = &mut self.snapshots.pipelines;
         let members = self.configurations.current();
-        if pipelines.iter().any(|it| (it.to, it.window_max) == (peer, window)) {
+        if pipelines.iter().any(|pipeline| pipeline.to == peer && pipeline.window_max == window) {
             return;
         }
-        pipelines.retain(|it| it.to != peer && members.contains(it.to));
+        // Drop the peer's old pipeline, and those of nodes that are no longer members.
+        pipelines.retain(|pipeline| pipeline.to != peer && members.contains(pipeline.to));
         if window > 0 && members.contains(peer) {
             pipelines.push(Pipeline::new(peer, window));
         }
@@ -42,28 +43,28 @@ impl Node {
         id: SnapshotId,
         offset: u64,
     ) {
-        let mut bytes_max =
-            self.config.snapshot_chunk_bytes_max.min(id.length.saturating_sub(offset));
-        let is_member = match &mut self.role {
-            Role::Leader(Leader { peers, .. }) => {
-                let peer = peers.iter_mut().find(|peer| peer.id == from);
-                if let Some(ReplicationMode::Snapshot { held, .. }) =
-                    peer.map(|peer| &mut peer.mode)
-                {
-                    // `held` is the offset of the peer's last request. The bytes that have arrived
-                    // since show how much the link carries, so the next chunk is at most twice as
-                    // long. A repeated request gets a short chunk, because the first copy may still
-                    // be in flight.
-                    let arrived = held.map_or(0, |held| offset.saturating_sub(held));
-                    bytes_max = bytes_max.min(FIRST_CHUNK_BYTES.max(arrived.saturating_mul(2)));
-                    *held = Some(offset);
-                }
-                peers.iter().any(|peer| peer.id == from)
-            }
+        let is_member = match &self.role {
+            Role::Leader(leader) => leader.peer(from).is_some(),
             _ => self.membership().contains(from),
         };
         if !is_member {
             return self.report_ignored_input(Some(from), Ignored::NotAMember);
+        }
+
+        let remaining_bytes = id.length.saturating_sub(offset);
+        let mut bytes_max = self.config.snapshot_chunk_bytes_max.min(remaining_bytes);
+        // A leader fits the chunk to the link. The bytes that have arrived since the peer's last
+        // request show how much the link carries, and the next chunk is at most twice as long. So
+        // a repeated request gets a short chunk, which matters if the first copy is still in
+        // flight.
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(peer) = leader.peer_mut(from)
+            && let ReplicationMode::Snapshot { held: last_offset, .. } = &mut peer.mode
+        {
+            let arrived = last_offset.map_or(0, |last_offset| offset.saturating_sub(last_offset));
+            let link_limit = arrived.saturating_mul(2).max(FIRST_CHUNK_BYTES);
+            bytes_max = bytes_max.min(link_limit);
+            *last_offset = Some(offset);
         }
 
         if !self.snapshots.held.contains(id) || offset >= id.length {
@@ -90,6 +91,7 @@ impl Node {
         };
         reading.remove(place);
 
+        // An empty chunk would make no progress, so it counts as a snapshot that is gone.
         let bytes = bytes.filter(|bytes| !bytes.is_empty());
         let ChunkOrder { to, snapshot, offset, bytes_max: _ } = *order;
         if let Some(pipeline) = self.snapshots.pipelines.iter_mut().find(|it| it.to == to) {
