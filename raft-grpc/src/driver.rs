@@ -11,7 +11,7 @@
 //!
 //! An [event loop](crate::event_loop) gives the driver its turns. A *host* runs many groups in one
 //! process. In one *round* of a loop, each group that has work gets one turn. A group of a host can
-//! be *idle*: it then has no timer, and gets no turn until input arrives.
+//! be *idle*: the node's timers then stand still, and normally only input causes a turn.
 //!
 //! The submodules add the methods of [`Driver`] for one topic each. Three more terms appear here:
 //!

@@ -208,9 +208,9 @@ impl Driver {
 
     /// How many bytes of entries each peer lacks.
     ///
-    /// A peer is left out if it reports that it cannot store or receive entries, which makes it
-    /// `unfit` to lead. A peer whose state machine is behind does count: it may be restoring a
-    /// snapshot, and will need the entries after that snapshot.
+    /// A voter is left out if it is `unfit` to lead because it cannot store or receive entries. A
+    /// peer whose state machine is behind does count: it may be restoring a snapshot, and will need
+    /// the entries after that snapshot.
     pub(super) fn peer_lags(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stuck = move |id| {
             let voter = self.leadership.voters().find(|voter| voter.id == id);

@@ -278,7 +278,8 @@ impl Driver {
                 is_participant && state.verdict == BootstrapVerdict::Proceed
             }
             // This candidate has entries. An empty log that has not voted may have taken the place
-            // of a log whose files were lost, so even the verdict to follow allows no such vote.
+            // of a log whose files were lost. So the candidate must be a participant, even under
+            // the verdict to follow.
             Message::RequestVote { .. } if !state.may_have_voted(envelope.to) => is_participant,
             _ => is_participant || matches!(state.verdict, BootstrapVerdict::Follow(_)),
         }

@@ -15,8 +15,8 @@
 //! - A lineage that an operator has joined or restored is never stopped that way. Nor is a group 0
 //!   that has had several members.
 //! - Before the node tells why it stops, it stores a marker file, `superseded`, so that a restart
-//!   stops too (`stored_verdict.rs`). `bootstrap.rs` has two exceptions: the peer may be a stranger
-//!   at a member's address, or this node was restored.
+//!   stops too (`stored_verdict.rs`). For a node that runs a single group, `bootstrap.rs` has two
+//!   exceptions: the peer may be a stranger at a member's address, or this node was restored.
 //!
 //! **A deleted log binds its successor only in the deleted log's lineage.** A node that has lost
 //! entries neither campaigns nor votes for a shorter log until it has them again. The position of
@@ -63,7 +63,7 @@ impl Driver {
     pub(super) fn stop_if_younger_lineage(&self) -> Result<(), Fatal> {
         let (members, id) = (self.node.membership(), self.identity.id);
         let is_alone = members.voters() == [id] && !members.is_joint();
-        // A single voter records no cluster id in its log. Its directory serves as that id.
+        // If the log of a single voter has no cluster id, the voter's directory serves as that id.
         let cluster_id = match self.node.cluster_id().or(members.cluster()) {
             None if is_alone => self.identity.directory_id(),
             recorded => recorded,
