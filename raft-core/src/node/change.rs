@@ -4,8 +4,8 @@
 //!
 //! If at most one voter joins or leaves, the old and the new majorities overlap, and that
 //! configuration is the target itself. Otherwise it is a *joint* one, which needs a majority of
-//! both the old and the new voters. When the joint configuration is committed, the leader, this one
-//! or the next, appends the target.
+//! both the old and the new voters. Once the joint configuration is committed, whichever node leads
+//! then appends the target.
 //!
 //! The node that accepted a change reports its *fate* to the caller: committed, superseded by
 //! another leader's entries, or unknown.
@@ -67,8 +67,8 @@ impl Node {
         if current.is_joint() || index > self.commit_index {
             return Err(ChangeRefusal::InFlight { index });
         }
-        // `opening` is the first entry of this term. Until it is committed, a deposed leader could
-        // still win with an uncommitted configuration that this leader has never seen.
+        // `opening` is the first entry of this term. Until that entry is committed, a deposed
+        // leader could still win an election with a configuration that this leader has never seen.
         if self.commit_index < leader.opening {
             return Err(ChangeRefusal::NoCommitInTermYet);
         }
@@ -137,15 +137,16 @@ impl Node {
         self.change = Some(PendingChange { first_step, is_joint_committed: false });
     }
 
-    /// Brings the leader's peers, and `disks`, into line with a new configuration. `disks` records
-    /// which disk each other node was last known to have.
+    /// Updates what this node knows about the other nodes, after the configuration has changed.
     ///
-    /// The leader begins to replicate to new members. A removed member stays a peer, marked as
-    /// `departing`, so that it learns of its removal.
+    /// A leader begins to replicate to new members. It keeps a removed member as a *departing*
+    /// peer for a while, so that the member learns of its removal.
     ///
-    /// A member that was removed and added again may be another node with the same id. So nothing
-    /// that the former one acknowledged counts for it, and its disk is forgotten.
+    /// The id of a removed member can be given to another node, with another disk. That node must
+    /// inherit neither the progress of the removed member, nor its record in `disks`, which says
+    /// what disk each id was last seen with.
     pub(super) fn reconcile_peers(&mut self) {
+        // The configuration itself may name another disk for an id than `disks` does.
         self.reset_replaced_peers();
         let members: Vec<NodeId> = self.configurations.current().nodes().collect();
         let disks = &mut self.disks;
@@ -157,10 +158,13 @@ impl Node {
         let last = self.log.last().index;
         for &id in members.iter().filter(|&&id| id != self.config.id) {
             let mut added = Progress::new(id, last, self.now);
+            // The leader numbers its broadcasts of heartbeats. An answer to this *round* or an
+            // earlier one may come from a former member with the same id.
             added.added_in = leader.round;
             match leader.peer_mut(id) {
+                // The id was removed and is added again, so its progress starts afresh.
                 Some(peer) if peer.departing.is_some() => *peer = added,
-                Some(_) => continue,
+                Some(_) => continue, // The peer was a member already.
                 None => leader.peers.push(added),
             }
             disks.retain(|disk| disk.id != id);
@@ -169,7 +173,8 @@ impl Node {
 
         for peer in &mut leader.peers {
             if peer.departing.is_none() && !members.contains(&peer.id) {
-                // `advance_membership_change` sets the real deadline when the removal is committed.
+                // `departing` holds the time at which the leader forgets the peer. There is no such
+                // time until the removal is committed (see `advance_membership_change`).
                 peer.departing = Some(Instant::FAR_FUTURE);
             }
         }
@@ -188,8 +193,8 @@ impl Node {
     /// once a joint configuration is committed.
     pub(super) fn advance_membership_change(&mut self) {
         self.resolve_membership_change();
-        // The voters may have changed, and a majority of the new ones may have confirmed this
-        // leader for the waiting reads already.
+        // Reads wait until a majority has answered a heartbeat. If the voters have changed, the
+        // answers that have arrived may be a majority of the new voters.
         self.answer_confirmed_reads();
 
         if !self.is_configuration_committed() {
@@ -212,8 +217,8 @@ impl Node {
         }
     }
 
-    /// Whether this node leads, and both the current configuration and an entry of its own term are
-    /// committed. Until then, another leader may have to take the next step of the change.
+    /// Whether this node leads, and has committed both the current configuration and the first
+    /// entry of its own term. A leader takes the next step of a change only then.
     pub(super) fn is_configuration_committed(&self) -> bool {
         let index = self.configurations.current_index();
         let Role::Leader(leader) = &self.role else { return false };
@@ -279,7 +284,7 @@ impl Node {
             return;
         };
 
-        // A learner must keep up with the log, and its state machine must not lag far behind.
+        // A learner must answer, keep up with the log, and have applied most of it.
         let learners = self.configurations.current().learners();
         let now = self.now;
         let lags_far = |applied| {

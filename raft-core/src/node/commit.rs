@@ -1,10 +1,12 @@
-//! The commit index (§5.3, §5.4.2, Figure 8), and what follows when it rises: the node reports the
-//! fate of proposals, and *hands out* committed entries to its caller, which applies them.
+//! The commit index (§5.3, §5.4.2, Figure 8), and what follows when it rises.
 //!
-//! The *fate* of a proposed entry is committed, superseded (it can never be committed), or unknown.
-//! A node tracks its proposals even after it has stopped leading. It keeps them in *runs*:
-//! consecutive entries of one term, given by their first and last position. A position is an index
-//! with its term.
+//! The node *hands out* committed entries to its caller, which applies them to the state machine.
+//!
+//! The node also reports the *fate* of each entry that the caller has proposed: committed,
+//! superseded (it can never be committed), or unknown. It does so even after it has stopped
+//! leading. Undecided entries wait in the queue `proposals`, oldest first. Each item there is a
+//! *run* of consecutive entries of one term, stored as the positions of its first and last entry.
+//! A *position* is an index with its term.
 
 use super::Node;
 use super::role::{FollowerState, Role};
@@ -16,9 +18,11 @@ use crate::restored::DurableCommit;
 use crate::types::{LogIndex, LogPosition};
 
 impl Node {
-    /// The commit index, or the end of the durable log if that is lower. A caller may store it for
-    /// [`restore_commit`](Self::restore_commit). `None` while the term, or a snapshot that replaces
-    /// the log, is on its way to the disk.
+    /// The last entry that is both committed and on this node's disk. The caller may store it, and
+    /// pass it to [`restore_commit`](Self::restore_commit) after a restart.
+    ///
+    /// Returns `None` while the term, the vote, or a snapshot that replaces the log is not on disk
+    /// yet.
     #[must_use]
     pub fn durable_commit(&self) -> Option<DurableCommit> {
         if !self.outbox.is_durable(self.hard_state) {
@@ -33,9 +37,12 @@ impl Node {
         Some(DurableCommit { position, term: self.hard_state.term })
     }
 
-    /// Tells a newly started node what it knew to be committed before its restart. It then hands
-    /// those entries out without a leader, and lets no leader replace them. Does nothing if the log
-    /// lacks that entry, or the node's term is below `term`, as after a repair.
+    /// Tells a newly started node what it knew to be committed before its restart. The node then
+    /// hands those entries out without waiting for a leader, and lets no leader replace them.
+    ///
+    /// `position` is the committed entry, and `term` is the term that the node was in at the time.
+    /// The call does nothing if the disk has since lost that entry or that term, which can happen
+    /// when a damaged log is repaired.
     pub fn restore_commit(&mut self, DurableCommit { position, term }: DurableCommit) {
         let is_in_log = self.log.term_at(position.index) == Some(position.term);
         if is_in_log && term <= self.hard_state.term && position.index > self.commit_index {
@@ -44,8 +51,9 @@ impl Node {
         self.debug_check_invariants();
     }
 
-    /// Commits the entries that a majority has on disk, if the last one is of the leader's own
-    /// term: an entry of an earlier term is committed only along with it (§5.4.2).
+    /// At a leader, commits the entries that a majority has on disk. The last of them must be of
+    /// the leader's own term, because a majority alone does not protect an entry of an earlier
+    /// term (§5.4.2).
     pub(super) fn advance_commit_index(&mut self) {
         let Role::Leader(leader) = &self.role else {
             return;
@@ -66,8 +74,8 @@ impl Node {
         }
     }
 
-    /// Commits what the leader has committed, as far as this log is known to match the leader's
-    /// (§5.3).
+    /// At a follower, commits what the leader has committed, as far as this log is known to match
+    /// the leader's (§5.3).
     pub(super) fn learn_commit_index(&mut self, leader_commit: LogIndex) {
         let Role::Follower(FollowerState { leader: Some(leader), .. }) = &self.role else {
             return;
@@ -83,16 +91,23 @@ impl Node {
     pub(super) fn set_commit_index(&mut self, index: LogIndex) {
         debug_assert!(index > self.commit_index && index <= self.log.last().index);
         self.commit_index = index;
+
+        // Update the estimate of how long a commit takes.
         self.measure_commit();
+        // A leader steps down if its own disk stays behind the commit index for too long.
         self.compare_disk_with_commit();
+        // The log names the cluster, and a commit can make that name certain.
         self.learn_cluster_id();
+
         self.events.push(Event::Committed { index });
         self.resolve_proposals();
         self.advance_membership_change();
+        // Answer the reads that wait for a certain index to be committed.
         self.resolve_min_index_reads();
     }
 
-    /// Tracks these entries until their fate is known. They extend the last run if they follow it.
+    /// Tracks the proposed entries from `first` to `last` until their fate is known. If they follow
+    /// the newest run directly, they extend that run.
     pub(super) fn track_proposal(&mut self, first: LogPosition, last: LogPosition) {
         if last < first {
             return; // The proposal is empty.
@@ -107,16 +122,15 @@ impl Node {
         }
     }
 
-    /// Whether an entry at this position, after the commit index, can never be committed. That is
-    /// so if its term is older than that of the last committed entry: every log that can still win
-    /// an election has that entry, and terms never fall along a log (§5.4).
+    /// Whether the entry at `position`, which must lie after the commit index, is ruled out.
+    ///
+    /// Every future leader has the last committed entry (§5.4), and terms never fall along a log.
+    /// So an entry of an older term can never follow the last committed entry.
     pub(super) fn can_never_commit(&self, position: LogPosition) -> bool {
         self.log.term_at(self.commit_index).is_some_and(|committed| position.term < committed)
     }
 
-    /// Reports the fate of every proposal that the commit index has reached or that can no longer
-    /// be committed. If another entry was committed at the first index of a run, the whole run is
-    /// superseded: no log that can win holds it any more.
+    /// Reports the fate of every run that the commit index has reached or has ruled out.
     fn resolve_proposals(&mut self) {
         while let Some((first, last)) = self.proposals.front().copied() {
             let is_reached = first.index <= self.commit_index;
@@ -154,8 +168,8 @@ impl Node {
         }
     }
 
-    /// Reports the fates of proposals when a snapshot replaces the log. `snapshot` is the position
-    /// of its last entry, which is all that the node knows of the entries in it.
+    /// Reports the fates of runs when a snapshot replaces the log. `snapshot` is the position of
+    /// the snapshot's last entry. The node does not know the terms of the entries before that one.
     pub(super) fn resolve_proposals_by_snapshot(&mut self, snapshot: LogPosition) {
         while let Some((first, last)) = self.proposals.front().copied() {
             let begins_after_snapshot = first.index > snapshot.index;
@@ -190,8 +204,8 @@ impl Node {
         self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
     }
 
-    /// Hands out committed entries, each once. As backpressure, it limits the bytes that are handed
-    /// out and not applied yet.
+    /// Hands out the committed entries after `handed_out`, the last index that the caller has got.
+    /// As backpressure, at most `unapplied_bytes_max` bytes are handed out and not yet applied.
     pub(super) fn emit_committed(&mut self, out: &mut Committed) {
         if self.handed_out == self.commit_index {
             return;
@@ -200,7 +214,8 @@ impl Node {
         let room = self.config.unapplied_bytes_max.saturating_sub(unapplied_bytes);
         let from = self.handed_out.next();
 
-        // The log stores entries in batches. A node that keeps up hands out exactly the last one.
+        // Fast path: the log stores entries in batches, and if the node keeps up, the entries that
+        // are due are exactly the newest batch.
         if let Some(batch) = self.log.last_batch_if_exact_range(from, self.commit_index, room) {
             self.handed_out = self.commit_index;
             out.push(batch.clone());

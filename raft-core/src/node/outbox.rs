@@ -1,15 +1,18 @@
 //! The outbox holds messages back until the disk has what they promise (Figure 2: "updated on
 //! stable storage before responding").
 //!
-//! The node does no I/O itself. A poll *hands out* a write to the caller, with a *ticket* that
-//! identifies it. When the write is durable, the caller returns the ticket in a *receipt*. Several
-//! writes may be in flight, and their receipts may come in any order, but a write counts only when
-//! all earlier ones are durable too. The *vote record* (`HardState`) is the term and the vote.
+//! The node does no I/O itself. Its caller *polls* it for work, and the node then *hands out*
+//! messages and a write. A *ticket* identifies the write. When the write is durable, the caller
+//! returns the ticket in a *receipt*. Several writes may be in flight, and their receipts may come
+//! in any order. A write counts as durable only when all earlier writes are durable too.
 //!
-//! No message leaves before the node's current term and vote are durable. An acknowledgement of
-//! entries covers only those that the log knows to be durable (see `send_append_ack`), and a
-//! candidate's own vote counts when its receipt comes in. So the caller may send every message at
-//! once, and the leader's own AppendEntries leave in parallel with its disk write (thesis §10.2.1).
+//! The caller may send every message at once, because none promises more than the disk has:
+//!
+//! - No message is handed out until the *vote record* (`HardState`: the current term and vote) is
+//!   durable.
+//! - A follower acknowledges only durable entries.
+//! - A candidate's own vote and a leader's own entries count only when their receipt has come. So
+//!   a leader can send entries while it is still writing them (thesis §10.2.1).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -25,8 +28,8 @@ use crate::output::drain_into;
 use crate::types::{DiskEpoch, GroupId, Instant, LogIndex, NodeId, Term};
 use crate::write::{HardState, LogMark, Receipt, Write, WriteId};
 
-/// The most messages that wait for the disk; beyond that the oldest are lost, as any message may
-/// be.
+/// How many messages may wait for the disk. Beyond that the oldest are dropped, which is safe
+/// because Raft tolerates lost messages.
 const WAITING_MESSAGES_MAX: usize = 4096;
 
 /// Messages that wait to be sent, and writes in flight.
@@ -44,20 +47,20 @@ pub(super) struct Outbox {
     durable: HardState,
 }
 
-/// A write that was handed out, and that is not durable yet or follows one that is not.
+/// A write that was handed out, and does not count as durable yet.
 #[derive(Clone, Debug)]
 struct WriteInFlight {
     number: u64,
-    /// The term and the end of the log when the write was handed out.
+    /// The term and the end of the log when the write was handed out. The ticket repeats them.
     mark: LogMark,
     hard_state: HardState,
-    /// The index up to which this write makes the log as it is now durable. Every truncation lowers
-    /// it, so that the receipt of an overwritten suffix does not count for the entries that
-    /// replaced it.
+    /// How far the log is durable once this write is. At first that is the write's last index. If
+    /// the log is truncated meanwhile, this index falls, because the write does not contain the
+    /// entries that replace the truncated ones.
     covers: LogIndex,
     /// When it was handed out.
     since: Instant,
-    /// Whether the receipt has arrived, before that of an earlier write.
+    /// Whether the receipt has arrived. The write then only waits for earlier writes.
     arrived: bool,
 }
 
@@ -67,6 +70,7 @@ pub(super) struct EnvelopeHeader {
     pub(super) group: GroupId,
     pub(super) id: NodeId,
     pub(super) term: Term,
+    /// Rises whenever the sender finds that its disk may have lost acknowledged entries.
     pub(super) disk_epoch: DiskEpoch,
 }
 
@@ -122,7 +126,8 @@ impl Outbox {
         }
     }
 
-    /// Hashes everything except the numbers that distinguish receipts.
+    /// Hashes the state for the model checker. The numbers that only tell tickets apart are left
+    /// out.
     pub(super) fn fingerprint(&self, hasher: &mut impl Hasher) {
         let Self { boot_id: _, messages, writes, last_number: _, written, durable } = self;
         (messages, written, durable, writes.len()).hash(hasher);
@@ -182,8 +187,8 @@ impl Node {
         let (truncate_from, entries) = self.log.take_unwritten();
         let mark = LogMark { term: self.hard_state.term, index: self.log.last().index };
 
-        // Time these entries until their commit, but only under a known leader. The leader that
-        // sent them may be gone by now, and the wait for another one is no commit latency.
+        // Start to measure how long these entries take to be committed. Without a known leader,
+        // the measurement would include the wait for an election.
         if !entries.is_empty() && mark.index > self.commit_index && self.leader().is_some() {
             self.commit_time.start(mark.index.0, self.now);
         }

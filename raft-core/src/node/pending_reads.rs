@@ -19,7 +19,8 @@ use crate::types::{Instant, LogIndex, NodeId};
 #[derive(Clone, Debug, Hash)]
 pub(super) struct PendingRead {
     pub(super) asker: Requester,
-    /// The round that must be confirmed, and the index to read at; `None` until that round starts.
+    /// The round that must be confirmed before the read is answered, and the read index that the
+    /// answer will give. `None` until the leader starts that round.
     pub(super) confirmation: Option<(Round, LogIndex)>,
 }
 
@@ -35,23 +36,23 @@ pub(super) enum Requester {
 /// The leader's lease: the time during which no other node can be elected, if clocks drift no more
 /// than configured.
 ///
-/// A follower that has heard from its leader refuses its vote for an election timeout (see
-/// `leader_is_alive`). The followers hear a round after it is sent, so the lease counts from when
-/// the leader *sent* the last round that a majority has answered (thesis §6.4.1).
+/// A follower that has heard from its leader refuses to vote for the length of an election timeout.
+/// The leader does not know when a follower heard a round, only that it was after the round was
+/// sent. So the lease counts from when the leader *sent* the last confirmed round (thesis §6.4.1).
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Lease {
     /// The rounds that no majority has answered yet, and when the leader sent them, oldest first.
     unconfirmed: VecDeque<(Round, Instant)>,
     /// When the leader sent the last confirmed round; `None` until a round is confirmed.
     start: Option<Instant>,
-    /// Whether the leader has told another node to campaign. Followers vote in that election
-    /// without waiting, and it may come at any time.
+    /// Whether the leader has told another node to take over. Followers do not refuse their votes
+    /// to that node, and its election may come at any time, so the lease is void.
     revoked: bool,
 }
 
 impl Lease {
-    /// The most unconfirmed rounds that are remembered. To forget one is safe: its confirmation
-    /// then does not extend the lease.
+    /// How many unconfirmed rounds are remembered. Forgetting a round is safe, because the only
+    /// effect is that its confirmation does not extend the lease.
     const ROUNDS_MAX: usize = 64;
 
     /// The lease of a leader that was elected at `now`, when its first round begins.
@@ -121,21 +122,22 @@ impl MinIndexRead {
 pub(super) struct FollowerReads {
     /// Reads for which this node has not asked the leader yet.
     pub(super) queued: Vec<ReadId>,
-    /// Whether one of these reads does not accept an answer from the leader's lease.
+    /// Whether any read in `queued` needs a round, and does not accept the leader's lease instead.
     pub(super) queued_refuse_lease: bool,
     /// The request that the leader has not answered yet.
     pub(super) asked: Option<ReadIndexRequest>,
 }
 
-/// A follower's request for a read index. There is one at a time, and all reads that queue up
-/// meanwhile share the next.
+/// A follower's request for a read index. A follower has one open request at a time. The reads that
+/// begin meanwhile share the next request.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ReadIndexRequest {
+    /// Identifies the request. The leader repeats it in the answer.
     pub(super) ticket: RequestId,
     /// Whether the leader may answer from its lease.
     pub(super) accepts_lease: bool,
-    /// This node's commit index when it first sent the request. A lower answer shows that the
-    /// leader lacks committed entries.
+    /// This node's commit index when it first sent the request. If the leader answers with a lower
+    /// read index, the leader lacks committed entries.
     pub(super) commit: LogIndex,
     pub(super) reads: Vec<ReadId>,
     /// When to send the request again.
@@ -143,6 +145,7 @@ pub(super) struct ReadIndexRequest {
 }
 
 impl FollowerReads {
+    /// When to repeat the open request, or `FAR_FUTURE` if there is none.
     pub(super) fn retry_deadline(&self) -> Instant {
         self.asked.as_ref().map_or(Instant::FAR_FUTURE, |asked| asked.retry_due)
     }

@@ -1,10 +1,12 @@
-//! Quiescence: a group with nothing to do needs no heartbeats, if its caller has a failure detector
-//! for the other members. Many groups can share one.
+//! Quiescence: a Raft group with nothing to do can stop its heartbeats. The node's caller must then
+//! have a failure detector that tells which members are *down*. Many groups can share one detector.
 //!
-//! The caller skips the timer while the node [is idle](Node::is_idle), and then
-//! [resumes](Node::resume) it. That only delays elections and step-downs, so a wrong detector costs
-//! no safety. In particular, resuming does not extend a lease, which counts from the last round of
-//! heartbeats.
+//! While the node [is idle](Node::is_idle), the caller does not fire the node's timer. Before the
+//! next input, the caller [resumes](Node::resume) the node. A stopped timer only delays elections
+//! and step-downs, so a wrong detector costs no safety. Reads under the leader's lease (thesis
+//! §6.4.1) stay safe too: only answered heartbeats extend a lease, and resuming does not.
+//!
+//! A caller that runs many groups can also [stretch](Node::stretch_timeouts) their timeouts.
 
 use core::time::Duration;
 
@@ -14,12 +16,13 @@ use crate::config::{Config, Promotion};
 use crate::progress::Progress;
 use crate::types::{Instant, NodeId};
 
-/// The timeouts as configured. `stretch_timeouts` changes those in the node's `Config`, but the
-/// other members do not know that, and rely on these.
+/// The timeouts that the node was started with. `stretch_timeouts` overwrites the values in the
+/// node's `Config`, so the originals are kept here. The other members still rely on the originals.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Timeouts {
     pub(super) election: Duration,
     heartbeat: Duration,
+    /// The length of the leader's lease; `None` if leases are off.
     pub(super) lease: Option<Duration>,
 }
 
@@ -34,11 +37,18 @@ impl Node {
     /// Whether this node needs no [`Input::Timer`](crate::Input::Timer) until its next input, or
     /// until the answer of `is_down` changes for a member. Call this after a [poll](Self::poll).
     ///
-    /// A follower is idle if its whole log is committed, and its leader is not down. A leader is
-    /// idle if its whole log is applied, and each peer has it and has answered after `since`, or is
-    /// down. A new member must have answered a later round of heartbeats than that of its addition.
-    /// Under [`Promotion::WhenCaughtUp`], each learner must be down.
-    /// The caller must tell the followers when the node no longer leads.
+    /// A follower is idle if its whole log is committed, and its leader is not down.
+    ///
+    /// A leader is idle if it has applied its whole log, and each peer that is not down:
+    ///
+    /// - has the whole log,
+    /// - has answered after `since`, the last time at which the caller saw a sign that a peer may
+    ///   need a heartbeat, such as a request for votes,
+    /// - has answered a heartbeat that was sent after the peer became a member, and
+    /// - is not a learner that waits for [`Promotion::WhenCaughtUp`].
+    ///
+    /// Idle followers expect no heartbeats, and so cannot notice that their leader has stepped
+    /// down. The caller must tell them.
     #[doc(alias = "hibernate")]
     #[must_use]
     pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {
@@ -115,14 +125,18 @@ impl Node {
         let awaits_promotion = self.config.promotion == Promotion::WhenCaughtUp
             && !self.membership().is_voter(peer.id);
 
+        // The last case is a peer whose state machine is far behind its log.
         !is_up_to_date
             || !has_answered
             || awaits_promotion
             || self.lagging_peer_applied_index(peer).is_some()
     }
 
-    /// Restarts the timers of a node that was [idle](Self::is_idle) until `now`, as if it had just
-    /// heard from the members that were not down. Call this before any other input.
+    /// Restarts the timers of a node that was [idle](Self::is_idle) until `now`. Call this before
+    /// any other input.
+    ///
+    /// The silence of the idle time must not cause an election or a step-down. So the node acts as
+    /// if it had just heard from each member that was not down.
     pub fn resume(&mut self, now: Instant, was_down: impl Fn(NodeId) -> bool) {
         self.advance_clock(now);
         match &mut self.role {
@@ -142,12 +156,12 @@ impl Node {
         }
     }
 
-    /// Makes the election timeout and the heartbeat interval longer than configured by `slack`.
-    /// This is for a process with so many busy nodes that their messages queue up.
+    /// Adds `slack` to the configured election timeout and heartbeat interval. This is for a
+    /// process with so many busy nodes that their messages queue up.
     ///
-    /// The interval grows only up to half of the configured election timeout, because other members
-    /// may not have stretched their timeouts, and must still hear from this node in time. A lease
-    /// keeps its length.
+    /// The other members may not have stretched their timeouts, and must still hear from this node
+    /// in time. So the heartbeat interval grows to at most half of the configured election timeout.
+    /// The leader's lease keeps its length.
     pub fn stretch_timeouts(&mut self, slack: Duration) {
         let Timeouts { election, heartbeat, .. } = self.configured;
         self.config.election_timeout = election.saturating_add(slack);

@@ -12,8 +12,8 @@
 //!
 //! - The read accepts a *lease*, and the lease holds. For a while after a confirmed round no other
 //!   node can be elected, if clocks drift no more than configured.
-//! - `Config::read_requests_confirm` is on, and the leader and the follower that asks are a
-//!   majority.
+//! - The leader and the follower that asks are a majority by themselves, so the request can stand
+//!   in for the round. `Config::read_requests_confirm` must allow this.
 //!
 //! In every case the leader must first have committed `opening`, the first entry of its term. Until
 //! then its commit index may be behind that of an earlier leader.
@@ -82,8 +82,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the lease allows a read now. It does not during a transfer of leadership, whose
-    /// target can be elected at once.
+    /// Whether this node leads and may answer a read from its lease. During a transfer of
+    /// leadership it may not, because the successor can be elected at once.
     fn lease_holds(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => {
@@ -129,8 +129,9 @@ impl Node {
         });
     }
 
-    /// Starts a round for the reads that wait, unless earlier reads still wait for theirs. A read
-    /// cannot join a round that began before it, so the later reads share the next one.
+    /// Starts a round for the reads that wait at the leader. Only one such round runs at a time. A
+    /// round confirms only reads that began before it, so later reads wait and share the next
+    /// round.
     pub(super) fn start_read_round(&mut self) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -292,10 +293,12 @@ impl Node {
         self.report_ignored_input(Some(from), why);
     }
 
-    /// Whether the follower's request confirms this leader as a round would. The request shows that
-    /// the follower was still in this term after its reads began, and the leader still is. If the
-    /// two are a majority, no later leader was elected before these reads began. That does not
-    /// confirm other reads, which may have begun after the request was sent.
+    /// Whether the follower's request can stand in for a round.
+    ///
+    /// The request shows that the follower was still in this term after its reads began. The leader
+    /// is still in this term too. If these two nodes are a majority, no later leader was elected
+    /// before the reads began. This holds only for the reads of that request: other reads may have
+    /// begun after the request was sent.
     fn read_request_completes_quorum(&self, follower: NodeId) -> bool {
         self.config.read_requests_confirm
             && matches!(&self.role, Role::Leader(leader) if self.commit_index >= leader.opening)
@@ -321,8 +324,9 @@ impl Node {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
 
-        // If this node knew more to be committed before it asked, the leader lacks committed
-        // entries. Only disks that lose synced data can cause that (see `rollback.rs`).
+        // A read index below what this node knew to be committed before it asked shows that the
+        // leader lacks committed entries. Only disks that lose synced data can cause that (see
+        // `rollback.rs`). The reads would be stale, so the answer counts as a refusal.
         if index.is_some_and(|index| index < asked.commit) {
             self.report_contradiction(from);
             index = None;
@@ -342,8 +346,8 @@ impl Node {
 }
 
 impl Leader {
-    /// Drops the follower's earlier request. A follower has one at a time, which bounds the
-    /// requests that wait here, whatever a peer sends.
+    /// Drops the follower's earlier request, if one is waiting. A follower has only one open
+    /// request, so it has given up the earlier one. This also keeps a peer from filling the queue.
     fn drop_previous_read_request(&mut self, follower: NodeId) {
         let is_from_follower = |read: &PendingRead| match read.asker {
             Requester::Follower { id, .. } => id == follower,

@@ -1,5 +1,8 @@
 //! The roles of Figure 4, and how a node moves between them. Each role owns its data: votes exist
 //! only while campaigning, progress only while leading.
+//!
+//! A leader numbers its broadcasts of heartbeats, which are called *rounds*. When a majority has
+//! answered a round, the leader knows that it still led when the round began (thesis §6.4).
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -33,9 +36,9 @@ pub(super) struct FollowerState {
     /// The leader of this term, once this node has heard from it.
     pub(super) leader: Option<KnownLeader>,
     pub(super) reads: FollowerReads,
-    /// Empty, unless this node has led the term and stepped down for lack of answers. Then it holds
-    /// this node, and the voters whose answers have arrived since. With a majority of them, the
-    /// node campaigns without a pre-vote.
+    /// For a leader that has stepped down in this term because no majority answered it: the node
+    /// itself, and the voters whose answers have arrived since. If these are a majority, the
+    /// answers were only slow, and the node campaigns without a pre-vote. Empty at other followers.
     pub(super) late_followers: BTreeSet<NodeId>,
 }
 
@@ -48,9 +51,9 @@ pub(super) struct KnownLeader {
     pub(super) verified: LogIndex,
     /// The index up to which this node has reported its log as durable.
     pub(super) acknowledged: LogIndex,
-    /// The latest round of leadership confirmation (thesis §6.4) that the leader has announced.
+    /// The latest round that this node has received from the leader.
     pub(super) round: Round,
-    /// Whether an answer is due that need not wait for the disk.
+    /// Whether to answer the leader without waiting for more entries to become durable.
     pub(super) reply_due: bool,
 }
 
@@ -64,19 +67,19 @@ pub(super) struct Candidacy {
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Leader {
-    /// The other members, in order.
+    /// The other members, sorted by id.
     pub(super) peers: Vec<Progress>,
     /// The index of the entry that this leader appended when it was elected. Reads wait until it is
     /// committed (thesis §6.4).
     pub(super) opening: LogIndex,
-    /// The last round of leadership confirmation that was started.
+    /// The last round that this leader has started.
     pub(super) round: Round,
-    /// Times heartbeats until a majority has answered.
+    /// Measures how long a majority takes to answer a round.
     pub(super) round_trip: Stopwatch,
-    /// The leader waits at least so long for answers from a majority before it steps down.
+    /// The leader waits at least this long for answers from a majority before it steps down.
     pub(super) quorum_timeout_min: Duration,
-    /// Until then the leader does not step down for lack of answers, because the caller's failure
-    /// detector sees a majority.
+    /// Until this time the leader does not step down for lack of answers. The node's caller sets
+    /// this if it has a failure detector of its own, which sees that a majority is up.
     pub(super) excused_until: Instant,
     pub(super) heartbeat_due: Instant,
     pub(super) reads: VecDeque<PendingRead>,
@@ -133,9 +136,9 @@ impl Node {
         }
     }
 
-    /// Whether this node assumes that a leader is alive: it leads itself, or it has heard from a
-    /// leader within the shortest election timeout (thesis §4.2.3). A newer term does not change
-    /// that, because the leader of the older one may still hold a lease.
+    /// Whether this node assumes that a leader is alive, and so refuses its vote (thesis §4.2.3).
+    /// That is so if it leads, or has heard from a leader within the shortest election timeout.
+    /// The assumption outlasts a rise of the term, because the old leader's lease relies on it.
     pub(super) fn leader_is_alive(&self) -> bool {
         match &self.role {
             Role::Leader(_) => true,
@@ -144,8 +147,8 @@ impl Node {
         }
     }
 
-    /// Leader stickiness deadline: until then this node assumes that a leader is alive. It is an
-    /// election timeout after it last heard from one, or the end of time while it leads.
+    /// Until when this node assumes that a leader is alive (leader stickiness). That is an election
+    /// timeout after it last heard from a leader, or `FAR_FUTURE` while it leads.
     #[must_use]
     pub const fn led_until(&self) -> Instant {
         match &self.role {
@@ -187,6 +190,7 @@ impl Node {
         self.change_role(Role::Candidate(campaign));
         self.events.push(Event::Voted { term, candidate: id });
         self.reset_election_timer();
+        // Where votes have proved slow, the election gets more time than the timer just set.
         self.await_election(ElectionWait::OwnElection, kind);
     }
 
@@ -229,12 +233,13 @@ impl Node {
     /// Changes the role, and fails the reads that wait in the old one. Every change of role goes
     /// through here.
     fn change_role(&mut self, role: Role) {
-        // Late answers to earlier pre-votes count only while the node stays a pre-candidate.
+        // `backoff` measures how slowly pre-votes are answered, so that elections get enough time.
+        // A late answer counts for that only while the node stays a pre-candidate.
         if !matches!(role, Role::PreCandidate(_)) {
             self.backoff.close_pre_votes();
         }
-        // A commit that is being timed may have to wait for a new leader. That wait says nothing
-        // about how long commits take.
+        // `commit_time` measures how long a commit takes. A measurement that goes on across a
+        // change of role could include the wait for a new leader.
         self.commit_time.cancel();
 
         let before = core::mem::replace(&mut self.role, role);
@@ -265,12 +270,14 @@ impl Node {
         oldest.is_some_and(|since| self.now.since(since) >= self.config.election_timeout)
     }
 
-    /// Restarts the election timer, with jitter so that split votes are rare (§5.2). The new timer
-    /// has no backoff, and a node whose state machine lags lets it pass once before it campaigns.
+    /// Restarts the election timer, with jitter so that split votes are rare (§5.2).
     pub(super) fn reset_election_timer(&mut self) {
         let timeout = self.random.jittered_timeout(self.config.election_timeout);
         self.election_deadline = self.now.after(timeout);
+        // The new timer runs as configured, without extra time for a slow election.
         self.backoff.wait = ElectionWait::Configured;
+        // A node whose state machine lags gives way to other candidates for one timeout. With a new
+        // timer it may do so again.
         self.gave_way = false;
     }
 

@@ -1,14 +1,18 @@
 //! The receiver's side of one snapshot transfer: which bytes the storage gets, and when to request
 //! more.
 //!
-//! The node requests a chunk by its offset from the *source*, the node that has offered the
-//! snapshot. It passes each chunk to its storage, which answers with the number of bytes that it
-//! holds. The node then requests that offset, so a request also acknowledges all bytes before it.
-//! With *pipelining*, the source sends a window of chunks ahead of the requests, and a repeated
-//! request makes it send everything from that offset again.
+//! The *source* is the node that has offered the snapshot. The *storage* belongs to this node's
+//! caller, and writes the bytes to disk. A download repeats three steps:
 //!
-//! **The storage gets each byte once, and in order**, whatever the network does. A chunk that
-//! follows a gap is dropped, and the source learns of the gap from a repeated request.
+//! 1. The storage *reports* how many bytes of the snapshot it has.
+//! 2. The node requests that offset from the source. This also acknowledges all earlier bytes.
+//! 3. The source sends a chunk, and the node passes it to the storage.
+//!
+//! With *pipelining*, the source sends a *window* of bytes ahead of the requests. If the node then
+//! repeats a request, the source sends everything from that offset again, which is a *resend*.
+//!
+//! **The storage gets each byte once, and in order**, whatever the network does. The node drops a
+//! chunk that follows a gap, and repeats its request.
 
 use core::time::Duration;
 
@@ -23,18 +27,19 @@ use crate::types::{Instant, NodeId};
 /// For how many chunk timeouts a transfer may stand still before the node accepts another snapshot.
 const CHUNK_RETRIES: u32 = 4;
 
-/// The same if the source no longer leads, and has perhaps crashed.
+/// The lower limit that applies if the source no longer leads, and so has perhaps crashed.
 const CHUNK_RETRIES_FORMER_LEADER: u32 = 2;
 
-/// Chunk timeout, as a multiple of the time that the previous chunk took. A chunk is at most twice
-/// as long as the previous one.
+/// The chunk timeout is this many times the recent wait for a chunk. The margin is needed because
+/// the next chunk may be twice as long as the previous one.
 const CHUNK_TIMEOUT_FACTOR: u32 = 4;
 
-/// The most election timeouts that the node waits for a chunk.
+/// The longest chunk timeout, in election timeouts.
 const ELECTION_TIMEOUTS_MAX: u32 = 100;
 
-/// Pipelined chunks come in bursts, and the pause between two bursts must not look like a loss. So
-/// each quick chunk lowers the expected wait only by one part in this many.
+/// With pipelining, each chunk lowers `recent_wait` by at most `1 / WAIT_DECAY` of its value.
+/// Chunks come in bursts, and a burst must not shorten the timeout so much that the next pause
+/// exceeds it.
 const WAIT_DECAY: u32 = 16;
 
 /// A snapshot that this node fetches.
@@ -82,7 +87,7 @@ enum ChunkAttempts {
 pub(super) enum Stored {
     Unfinished,
     Complete,
-    /// The storage has lost the bytes, and has answered all chunks.
+    /// The storage has lost the bytes, and no more reports will come.
     Discarded,
 }
 
@@ -131,8 +136,8 @@ impl Download {
         if self.needs_chunk() { self.request_due } else { Instant::FAR_FUTURE }
     }
 
-    /// Whether the transfer has stood still for so long that the node accepts another snapshot from
-    /// `leader` instead. A transfer that waits for the storage is not stalled.
+    /// Whether the download has stood still for so long that the node gives it up for a different
+    /// snapshot, which `leader` offers. Waiting for the storage does not count as standing still.
     pub(super) fn is_stalled(&self, now: Instant, leader: NodeId) -> bool {
         let timeouts =
             if self.source == leader { CHUNK_RETRIES } else { CHUNK_RETRIES_FORMER_LEADER };

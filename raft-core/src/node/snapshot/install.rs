@@ -3,8 +3,8 @@
 //!
 //! The offer only names the snapshot. This node requests its chunks, and passes them to the
 //! caller's storage through `snapshots.incoming`. When the storage has all bytes and has verified
-//! their digest, the node *installs* the snapshot: it replaces the log, and the state machine
-//! restores it.
+//! their digest, the node *installs* the snapshot: the snapshot replaces the log, and the state
+//! machine is restored from the snapshot.
 //!
 //! A download outlasts elections, and the log may catch up meanwhile. So the node checks twice
 //! whether it needs the snapshot: at the offer, and before it installs.
@@ -48,20 +48,22 @@ impl Node {
             return self.skip_covered_snapshot(snapshot.base.position);
         }
         if snapshot.index() <= self.leader_match_index() {
-            // The log matches this leader's at that index, but lacks the snapshot's last entry. So
-            // the snapshot contradicts entries that the same leader has sent.
+            // The log is known to match this leader's up to that index, and yet has a different
+            // entry there. So the snapshot contradicts entries that the same leader has sent.
             return self.report_ignored_input(Some(from), Ignored::BadSnapshot);
         }
 
         let (now, id) = (self.now, snapshot.id());
         let timeout = self.config.election_timeout;
         match &mut self.snapshots.receiving {
+            // The node is fetching this snapshot already.
             Some(receiving) if receiving.snapshot == snapshot => receiving.on_offer(now, from),
             // The node is fetching a different snapshot, and keeps to it while it makes progress.
             Some(receiving) if !receiving.is_stalled(now, from) => {}
             // The storage has lost an earlier download, and the node is backing off. The leader
             // repeats its offer.
             Some(_) | None if now < self.snapshots.accepts_from => {}
+            // There is no download, or only a stalled one: begin to fetch the offered snapshot.
             Some(_) | None => {
                 self.snapshots.abort_download();
                 self.snapshots.incoming.push(Incoming::Begin(snapshot.clone()));
@@ -80,8 +82,8 @@ impl Node {
             // The log has reached that index without the snapshot.
             return self.snapshots.abort_download();
         }
-        // At most two requests are due. One acknowledges what the storage has. If a chunk is
-        // missing, a second one for the same offset makes the sender go back to it.
+        // The loop runs at most twice. The first request acknowledges the bytes that the storage
+        // has. If a chunk is missing, the request is repeated, which makes the sender resend it.
         while let Some(receiving) = &mut self.snapshots.receiving
             && let Some(offset) = receiving.poll_request(now)
         {
@@ -158,9 +160,11 @@ impl Node {
         }
     }
 
-    /// Keeps the log instead of installing a snapshot that ends at `position` (§7: entries that
-    /// follow are retained). If the log has that entry, the snapshot shows it to be committed. A
-    /// follower then replies to its leader, so that the leader sends entries again.
+    /// Keeps the log instead of installing a snapshot whose last entry is at `position` (§7).
+    ///
+    /// A snapshot holds only committed entries, so if the log has that entry, the node commits it.
+    /// A follower also tells its leader how far the logs match, so that the leader goes back to
+    /// sending entries.
     fn skip_covered_snapshot(&mut self, position: LogPosition) {
         if position.index > self.commit_index && self.log.contains(position) {
             self.set_commit_index(position.index);
@@ -176,9 +180,9 @@ impl Node {
     /// Replaces the whole log by the snapshot (§7).
     fn install_snapshot(&mut self, snapshot: Snapshot) {
         let LogBase { position, timestamp, membership, membership_index } = snapshot.base.clone();
-        // The old log is known to agree with the snapshot only up to the commit index. Until the
-        // snapshot is written, nothing after that counts as durable, even if a write in flight
-        // ends.
+        // The disk still has the old log, which is known to agree with the snapshot only up to the
+        // commit index. So no later index counts as durable until the snapshot is written. The
+        // receipts of earlier writes must not change that, which is why `outbox` is told too.
         let agreed = self.commit_index;
         self.resolve_proposals_by_snapshot(position);
         self.resolve_membership_change_by_snapshot(position);
@@ -187,9 +191,9 @@ impl Node {
         self.outbox.truncate_from(agreed.next());
 
         let members_changed = *self.membership() != membership;
-        // `disks` records which disk each peer was last known to have. The snapshot does not show
-        // which members were replaced meanwhile, so the node learns their disks anew, as after a
-        // start.
+        // A member can be replaced by a node with the same id and another disk, so `disks` records
+        // the disk of each peer. The snapshot does not show which members were replaced, so the
+        // node forgets all these records and learns them anew.
         self.disks.clear();
         self.configurations = Configurations::new(membership_index, membership, []);
         if members_changed {
@@ -201,8 +205,8 @@ impl Node {
         // restores it.
         self.snapshots.held.push(snapshot.clone());
         self.snapshots.unwritten = Some(snapshot.clone());
-        // A compaction that is not reported yet is void: storing the snapshot drops more of the
-        // log.
+        // The caller need not hear of an earlier compaction any more, because storing the snapshot
+        // drops those entries anyway.
         self.snapshots.compacted = None;
         self.snapshots.restore = Some(snapshot);
 

@@ -1,10 +1,13 @@
 //! The sliding window of a snapshot's sender. With *pipelining*, the sender does not wait for a
 //! request for each chunk, but keeps up to a *window* of bytes in flight, as TCP does.
 //!
-//! The peer requests the offset up to which it has stored the snapshot. A request for a later
-//! offset than the last one acknowledges the bytes before it, and widens the window by as many
-//! bytes (slow start). Any other request means a loss: the sender closes the window, and begins
-//! again at that offset (go-back-N).
+//! Each request of the peer names the offset up to which the peer has stored the snapshot.
+//!
+//! - If the offset has risen, the request acknowledges the bytes before it. The window widens by
+//!   the newly acknowledged bytes (slow start).
+//! - Otherwise a chunk was lost. The sender *closes* the window, that is, sets it to zero, and
+//!   sends again from that offset (go-back-N). A closed window still lets one chunk travel at a
+//!   time.
 
 use core::time::Duration;
 
@@ -14,9 +17,9 @@ use crate::config::Config;
 use crate::snapshot::{ChunkOrder, SnapshotId};
 use crate::types::{Instant, NodeId};
 
-/// The window also shrinks with time, so that it settles at the bytes that the peer acknowledges in
-/// this many election timeouts. More would only wait in the sender's memory, which adds up when
-/// many transfers share a link.
+/// The window also decays with time, and so settles at the number of bytes that the peer
+/// acknowledges in this many election timeouts. With a larger window, chunks would only queue up in
+/// the sender's memory, which adds up when many transfers share a link.
 const HORIZON: u32 = 10;
 
 /// A large window is divided into at least this many chunks, so that some travel while others are
@@ -27,7 +30,7 @@ const CHUNKS_MIN: u64 = 4;
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Pipeline {
     pub(super) to: NodeId,
-    /// The smaller of the windows that both ends have chosen.
+    /// The limit of the window: the smaller of the limits that the two nodes have configured.
     pub(super) window_max: u64,
     transfer: Option<Upload>,
 }
@@ -41,8 +44,8 @@ struct Upload {
     acknowledged_at: Instant,
     /// The offset of the next chunk.
     next: u64,
-    /// How many bytes may be in flight. It begins at zero, so the first two chunks travel alone,
-    /// and the peer can time a round trip.
+    /// How many bytes may be in flight. The window begins closed, so that the first chunks travel
+    /// one at a time, and the peer can measure a round trip.
     window: u64,
 }
 
@@ -117,8 +120,8 @@ impl Pipeline {
     }
 }
 
-/// What remains of `bytes` after `elapsed`. Applied in many short steps, this is an exponential
-/// decay with `horizon` as its time constant.
+/// What remains of `bytes` after `elapsed`: the share `horizon / (horizon + elapsed)`. Over many
+/// short steps, that approximates an exponential decay with the time constant `horizon`.
 fn decay(bytes: u64, elapsed: Duration, horizon: Duration) -> u64 {
     let (elapsed, horizon) = (elapsed.as_nanos(), horizon.as_nanos());
     let lost = u128::from(bytes) * elapsed / (horizon + elapsed);

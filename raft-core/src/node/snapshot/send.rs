@@ -2,8 +2,9 @@
 //! so it gives its storage an *order* to read the chunk, and sends the chunk when the storage
 //! answers.
 //!
-//! A peer gets one chunk for each request. If both ends have configured a window, the peer has a
-//! [pipeline](super::pipeline) instead, which orders chunks ahead of the requests.
+//! A peer gets one chunk for each request, unless both nodes have configured a *window*: a number
+//! of bytes that may be in flight. Then the sender keeps a [pipeline](super::pipeline) for the
+//! peer, which orders chunks ahead of the requests.
 //!
 //! A node answers in any role, because a transfer outlasts elections.
 
@@ -19,15 +20,14 @@ use crate::snapshot::{ChunkOrder, SnapshotId};
 use crate::types::NodeId;
 
 impl Node {
-    /// Notes the window that `peer` has announced. A member gets a pipeline with the smaller of its
-    /// window and this node's, unless that is 0. A pipeline whose window is unchanged keeps its
-    /// state.
+    /// Notes that `peer` accepts a window of `bytes`, and sets up its pipeline. The smaller of the
+    /// two nodes' windows applies. A window of 0 turns pipelining off.
     pub(in crate::node) fn track_peer_window(&mut self, peer: NodeId, bytes: u64) {
         let window = bytes.min(self.config.snapshot_window_bytes);
         let pipelines = &mut self.snapshots.pipelines;
         let members = self.configurations.current();
         if pipelines.iter().any(|pipeline| pipeline.to == peer && pipeline.window_max == window) {
-            return;
+            return; // The window is unchanged, so the pipeline keeps its state.
         }
         // Drop the peer's old pipeline, and those of nodes that are no longer members.
         pipelines.retain(|pipeline| pipeline.to != peer && members.contains(pipeline.to));
