@@ -47,9 +47,9 @@ pub(super) struct Writer {
     /// The limits of a batch. A single write may exceed them.
     batch_bytes: u64,
     batch_records: usize,
-    /// Whether a scrub has found damage since the last rewrite. If so, the next rewrite counts as a
-    /// repair.
-    has_reported_damage: bool,
+    /// Whether a scrub has found a damaged segment since the last rewrite. If so, the next rewrite
+    /// counts as a repair.
+    has_damaged_segment: bool,
     on_completion: OnCompletion,
 }
 
@@ -85,7 +85,7 @@ impl Writer {
             background,
             batch_bytes: config.batch_bytes,
             batch_records: config.batch_records,
-            has_reported_damage: false,
+            has_damaged_segment: false,
             on_completion,
         }
     }
@@ -347,7 +347,7 @@ impl Writer {
     /// leaves the log as it was. Any other error ends the log, and is returned instead.
     fn rewrite_entries(&mut self, entries: &[Entry], then: OnRewritten) -> Result<(), WalError> {
         self.log.check_segment_present()?; // A rewrite removes files by name, as `compact` does.
-        let is_repair = std::mem::take(&mut self.has_reported_damage);
+        let is_repair = std::mem::take(&mut self.has_damaged_segment);
         let outcome = match self.log.rewrite(entries) {
             Err(error @ (WalError::NoSpace { .. } | WalError::Refused { .. })) => {
                 // The damaged part was truncated or removed meanwhile, or there is no room. If the
@@ -431,10 +431,12 @@ impl Writer {
                     self.meters.record_scrub(scrubbed.bytes(), scrubbed.damage().is_some());
 
                     let repair = self.log.on_scrub_result(&scrubbed)?;
+                    if let Repair::Entries { .. } = repair {
+                        self.has_damaged_segment = true;
+                    }
                     if repair != Repair::None {
                         // The node responds with a rewrite of its entries from memory, or a new
                         // snapshot.
-                        self.has_reported_damage = true;
                         (self.on_completion)(Completion::Damaged(repair));
                     }
                 }

@@ -12,12 +12,13 @@ use metrics::{
     Counter, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
-use raft_core::{HardState, Term, Write};
+use raft_core::{HardState, LogBase, LogIndex, LogPosition, Term, Write};
 use raft_wal::sim::{Corruption, Fault, FaultRule, SimDisk};
 use raft_wal::{Completion, Disk, Opened, Repair, Space, Wal, WalConfig, WalError, WalStats};
+use wal_tests::history::newest_snapshot;
 use wal_tests::hooks::{DiskHooks, HookedDisk};
 use wal_tests::recording::RecordingDisk;
-use wal_tests::{TIMEOUT, command_entry, config, configure, wait_until};
+use wal_tests::{TIMEOUT, command_entry, config, configure, members, wait_until};
 
 /// An entry; all have the same size.
 fn entry_write(index: u64) -> Write {
@@ -352,6 +353,29 @@ fn damage_and_repair_are_counted() {
     drop(open_gate);
     wal.close().unwrap();
     assert!(completions.recv().is_err(), "it was told once");
+}
+
+#[test]
+fn rewrite_after_damaged_snapshot_counts_no_repair() {
+    let disk = SimDisk::new(1);
+    let often = configure(config(), |it| it.scrub_interval = Duration::from_millis(1));
+    let (_, wal, completions) = open(&disk, often);
+    wal.submit(entry_write(1));
+    expect_durable(&completions);
+    let position = LogPosition::new(Term(1), LogIndex(1));
+    let base = LogBase { position, ..LogBase::initial(members(&[1, 2, 3])) };
+    let mut snapshot = wal.snapshots().create(base).unwrap();
+    snapshot.write(&[7; 1000]).unwrap();
+    snapshot.finish().unwrap();
+    assert!(disk.corrupt(&newest_snapshot(&disk), &Corruption::FlipBit { at: 600, bit: 1 }));
+    let found = completions.recv_timeout(TIMEOUT).unwrap();
+    assert_matches!(found, Completion::Damaged(Repair::Snapshot));
+
+    let (done, rewritten) = channel();
+    wal.rewrite_then(vec![command_entry(1, 1, 300)], move |outcome| drop(done.send(outcome)));
+    rewritten.recv_timeout(TIMEOUT).unwrap().unwrap();
+    assert_eq!(wal.stats().repairs, 0);
+    wal.close().unwrap();
 }
 
 /// An idle log marks its end, so that recovery can distinguish damage there from a torn write.
