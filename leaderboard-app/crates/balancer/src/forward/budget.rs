@@ -6,8 +6,8 @@
 //! budget does not hinder a failover.
 //!
 //! When a leader is killed, the retries of the requests that it was handling do count. By default
-//! the budget is a fifth of the requests in [`WINDOW`], which is the traffic of two seconds. So it
-//! covers these retries as long as a request takes less than two seconds.
+//! the budget is a fifth of the requests in the ten seconds of [`WINDOW`]. That is the traffic of
+//! two seconds, so it covers these retries as long as a request takes less than two seconds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -68,8 +68,8 @@ impl StalledNodes {
     }
 }
 
-/// The number of stalled nodes after which a request is pinned. It is at least one, because a
-/// single stall casts no suspicion on a request.
+/// The number of stalled nodes after which a request is pinned. It is at least one: with zero, a
+/// request would be pinned to its first node, before anything has stalled.
 fn stalls_max(nodes: &Nodes) -> usize {
     nodes.tolerated_failures().max(1)
 }

@@ -13,9 +13,9 @@
 //! | a broken connection, or no answer     | perhaps          | next node              | yes     |
 //! | no answer, and a new leader           | perhaps          | that leader, once      | no      |
 //! | 503 `not_applied`, as in an election  | no               | next node              | no      |
-//! | `overloaded` from the leader          | no               | give up                |         |
+//! | the leader sheds a write (overload)   | no               | give up                |         |
 //! | another refusal that allows a retry   | as it reports    | next node              | yes     |
-//! | an expired `Idempotency-Since`        | no               | same node, later index | no      |
+//! | the balancer's own index has expired  | no               | same node, later index | no      |
 //! | any other answer                      | it has decided   | give it to the client  |         |
 //!
 //! A *charged* retry takes from the [retry budget](crate::forward::budget), which limits the load
@@ -36,7 +36,8 @@
 //! each write has the header `Idempotency-Since`: a log index from before its first unanswered
 //! copy. If the cluster has dropped keys from after that index, the index has *expired*, and the
 //! cluster refuses the copy. To *renew* the index is to send the write again with a later one. That
-//! is safe only while the write is not in doubt.
+//! is safe only while the write is not in doubt. The balancer never renews an index that the client
+//! has set.
 
 #[cfg(test)]
 mod tests;

@@ -320,8 +320,9 @@ async fn send_multiplexed(
     };
     match node_answer::check(&mut answer, method).await {
         Ok(()) => classify_response(answer, request).await,
-        // A node answers with a bare 421 if the mux cannot carry its answer. That 421 has no
-        // headers, so it looks like a stranger's. The 421 for a wrong cluster names its node.
+        // A node answers with a bare 421 if the mux cannot carry the request or its answer. That
+        // 421 has no headers, so it looks like a stranger's. The 421 for a wrong cluster names its
+        // node.
         Err(Stranger { status: StatusCode::MISDIRECTED_REQUEST }) => {
             AttemptResult::Diverted { was_sent: true }
         }

@@ -478,7 +478,7 @@ impl Leaderboard {
         };
         let board_count = match board {
             None => self.write_boards_of(number, by, remove_rows),
-            // As in an erasure, a board is affected if it has the player or is due to roll over.
+            // The board is written if it has the player, or is due to roll over.
             Some(name) if self.boards.get(name).is_some_and(|it| it.is_affected(number, by)) => {
                 let had_rows =
                     self.write_board(name, by, |board, names, _| Ok(remove_rows(board, names)))?;

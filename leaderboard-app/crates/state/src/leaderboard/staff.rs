@@ -92,7 +92,7 @@ impl Leaderboard {
                 self.note_staff_change(Subject::AllBoards, by);
             }
             _ => {
-                // Only actions of the staff have a `player()`; submissions do not.
+                // A submission has no `player()`, and so is not noted.
                 if let Some(player) = action.player() {
                     self.note_staff_change(Subject::Player(player), by);
                 }

@@ -23,7 +23,7 @@ use crate::log::condition::Condition;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::rules::Operator;
 
-/// Computes the tags in one state. Each kind of tag begins with its own letter.
+/// Computes the tags in one state. The hashed bytes of each kind of tag begin with another letter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
     state: &'a Leaderboard,
