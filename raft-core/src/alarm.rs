@@ -57,11 +57,11 @@ pub(crate) struct TimeNormalizer {
 impl TimeNormalizer {
     /// Maps a deadline to the origin if it has expired, else to the time of `alarm`. A deadline of
     /// `FAR_FUTURE` means never, and stays.
-    pub(crate) fn normalize_deadline(self, moment: &mut Instant, alarm: Alarm) {
-        if *moment <= self.passed {
-            *moment = Alarm::ORIGIN;
-        } else if *moment < Instant::FAR_FUTURE {
-            *moment = alarm.fires_at();
+    pub(crate) fn normalize_deadline(self, deadline: &mut Instant, alarm: Alarm) {
+        if *deadline <= self.passed {
+            *deadline = Alarm::ORIGIN;
+        } else if *deadline < Instant::FAR_FUTURE {
+            *deadline = alarm.fires_at();
         }
     }
 
@@ -69,14 +69,14 @@ impl TimeNormalizer {
     /// start so that the deadline is normalized.
     pub(crate) fn normalize_timer_start(
         self,
-        moment: &mut Instant,
+        start: &mut Instant,
         timeout: Duration,
         alarm: Alarm,
     ) {
-        let mut due = moment.after(timeout);
-        self.normalize_deadline(&mut due, alarm);
-        let timeout = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
-        *moment = Instant::from_nanos(due.as_nanos().saturating_sub(timeout));
+        let mut deadline = start.after(timeout);
+        self.normalize_deadline(&mut deadline, alarm);
+        let timeout_nanos = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        *start = Instant::from_nanos(deadline.as_nanos().saturating_sub(timeout_nanos));
     }
 }
 

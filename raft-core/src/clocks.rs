@@ -22,6 +22,9 @@ const WINDOW: Duration = Duration::from_secs(2);
 /// How long a node's clock counts after its last message.
 const KEPT: Duration = Duration::from_secs(10);
 
+/// The time in a message that carries no clock.
+const NO_CLOCK: Timestamp = Timestamp(0);
+
 /// Clock skew estimator: the wall clocks of the peers, as one node knows them. The transport
 /// reports the sender's clock with each message.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +54,7 @@ impl Clocks {
     /// when the wall clock of `peer` showed `time`. A `time` of 0 means that the message carried no
     /// clock, and is ignored.
     pub fn observe(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
-        if time.0 == 0 {
+        if time == NO_CLOCK {
             return;
         }
         let distance = saturating_diff(time.0, millis(now));
@@ -85,8 +88,8 @@ impl Clocks {
     #[must_use]
     pub fn cluster_time(&self, now: Instant, own: Timestamp) -> Timestamp {
         let fresh = self.peers.values().filter(|offset| offset.is_fresh(now));
-        let others = fresh.map(|offset| millis(now).saturating_add_signed(offset.estimate()));
-        Timestamp(replace_outlier_with_median(own.0, others.collect()))
+        let peer_clocks = fresh.map(|offset| millis(now).saturating_add_signed(offset.estimate()));
+        Timestamp(replace_outlier_with_median(own.0, peer_clocks.collect()))
     }
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
@@ -111,20 +114,32 @@ impl ClockOffset {
 
     fn add_sample(&mut self, distance: i64, now: Instant) {
         self.last_heard = now;
-        if self.window_start.is_some_and(|since| now < since.after(WINDOW)) {
-            self.greatest = self.greatest.max(distance);
-            return;
+        match self.window_start {
+            Some(since) if now < since.after(WINDOW) => self.greatest = self.greatest.max(distance),
+            // The window has just ended, so its samples count for one more window.
+            Some(since) if now < since.after(2 * WINDOW) => {
+                self.previous_greatest = Some(self.greatest);
+                self.begin_window(distance, now);
+            }
+            // After a long silence or a reset, no earlier sample counts.
+            Some(_) | None => {
+                self.previous_greatest = None;
+                self.begin_window(distance, now);
+            }
         }
+    }
 
-        // The window is over, so this sample begins a new one.
-        let is_next_window = self.window_start.is_some_and(|since| now < since.after(2 * WINDOW));
-        self.previous_greatest = is_next_window.then_some(self.greatest);
-        self.greatest = distance;
+    fn begin_window(&mut self, first_distance: i64, now: Instant) {
+        self.greatest = first_distance;
         self.window_start = Some(now);
     }
 
+    /// The best estimate of the distance: the greatest sample of both windows.
     fn estimate(self) -> i64 {
-        self.previous_greatest.map_or(self.greatest, |previous| previous.max(self.greatest))
+        match self.previous_greatest {
+            Some(previous) => previous.max(self.greatest),
+            None => self.greatest,
+        }
     }
 
     fn is_fresh(&self, now: Instant) -> bool {
@@ -134,10 +149,11 @@ impl ClockOffset {
 
 /// This node's clock if it is close to the median of all, else the median. Of two middle values the
 /// earlier one counts, because a time that is too late could not be taken back.
-fn replace_outlier_with_median(own: u64, mut others: Vec<u64>) -> u64 {
-    others.push(own);
-    others.sort_unstable();
-    let median = others[(others.len() - 1) / 2];
+fn replace_outlier_with_median(own: u64, peer_clocks: Vec<u64>) -> u64 {
+    let mut clocks = peer_clocks;
+    clocks.push(own);
+    clocks.sort_unstable();
+    let median = clocks[(clocks.len() - 1) / 2];
     if own.abs_diff(median) <= Clocks::SKEW_MS_MAX { own } else { median }
 }
 
@@ -147,8 +163,8 @@ fn millis(moment: Instant) -> u64 {
 
 /// `a - b`, saturating, because a peer may send any value.
 fn saturating_diff(a: u64, b: u64) -> i64 {
-    let distance = i64::try_from(a.abs_diff(b)).unwrap_or(i64::MAX);
-    if a < b { -distance } else { distance }
+    let magnitude = i64::try_from(a.abs_diff(b)).unwrap_or(i64::MAX);
+    if a < b { -magnitude } else { magnitude }
 }
 
 #[cfg(test)]

@@ -146,8 +146,10 @@ impl ConfigError {
     /// The value, if it is a time.
     #[must_use]
     pub fn duration(&self) -> Option<Duration> {
-        let is_time = matches!(self.field, "election_timeout" | "heartbeat_interval");
-        is_time.then(|| Duration::from_nanos(u64::try_from(self.value).unwrap_or(u64::MAX)))
+        if !matches!(self.field, "election_timeout" | "heartbeat_interval") {
+            return None;
+        }
+        Some(Duration::from_nanos(u64::try_from(self.value).unwrap_or(u64::MAX)))
     }
 }
 
@@ -220,7 +222,9 @@ impl Config {
     /// allowed, the follower still refuses its vote for that long.
     pub(crate) fn lease_duration(&self) -> Option<Duration> {
         let drift = u128::from(self.lease_clock_drift_ppm?);
-        let nanos = self.election_timeout.as_nanos() * (MILLION - drift) / (MILLION + drift);
+        let slowest_rate = MILLION - drift;
+        let fastest_rate = MILLION + drift;
+        let nanos = self.election_timeout.as_nanos() * slowest_rate / fastest_rate;
         Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 

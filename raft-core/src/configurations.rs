@@ -38,26 +38,34 @@ impl Configurations {
 
     /// The membership in effect.
     pub(crate) fn current(&self) -> &Membership {
-        &self.stack[self.stack.len() - 1].1
+        let (_, membership) = &self.stack[self.stack.len() - 1];
+        membership
     }
 
     /// The index that the membership in effect comes from.
     pub(crate) fn current_index(&self) -> LogIndex {
-        self.stack[self.stack.len() - 1].0
+        let (index, _) = self.stack[self.stack.len() - 1];
+        index
     }
 
     /// The membership as of `index`, at or after the log's base, and the index it comes from.
     pub(crate) fn membership_at(&self, index: LogIndex) -> (LogIndex, &Membership) {
-        let count = self.stack.partition_point(|(from, _)| *from <= index).max(1);
-        let (from, membership) = &self.stack[count - 1];
+        let (from, membership) = &self.stack[self.slot_in_effect_at(index)];
         (*from, membership)
+    }
+
+    /// The slot in `stack` of the configuration that is in effect at the log index `index`. An
+    /// index before all configurations gets the first slot.
+    fn slot_in_effect_at(&self, index: LogIndex) -> usize {
+        let appended_by_then = self.stack.partition_point(|(from, _)| *from <= index);
+        appended_by_then.saturating_sub(1)
     }
 
     /// Whether `id` votes in the configuration as of `committed`, or in a later one, which may
     /// never be committed.
     pub(crate) fn is_possible_voter(&self, id: NodeId, committed: LogIndex) -> bool {
-        let first = self.stack.partition_point(|(from, _)| *from <= committed).max(1) - 1;
-        self.stack[first..].iter().any(|(_, membership)| membership.is_voter(id))
+        let committed_and_later = &self.stack[self.slot_in_effect_at(committed)..];
+        committed_and_later.iter().any(|(_, membership)| membership.is_voter(id))
     }
 
     /// The newest cluster id in the log, if it is known to be committed.
@@ -66,13 +74,12 @@ impl Configurations {
     /// are committed, because a leader appends a configuration only after a commit of the one
     /// before.
     pub(crate) fn committed_cluster_id(&self, committed: LogIndex) -> Option<DirectoryId> {
-        let newest_id_in = |stack: &[(LogIndex, Membership)]| {
-            stack.iter().rev().find_map(|(_, members)| members.cluster())
-        };
-        let is_last_uncommitted = self.stack.len() > 1 && self.current_index() > committed;
-        let certain = &self.stack[..self.stack.len() - usize::from(is_last_uncommitted)];
-        let newest = newest_id_in(&self.stack)?;
-        (newest_id_in(certain) == Some(newest)).then_some(newest)
+        let all = self.stack.as_slice();
+        let is_last_uncommitted = all.len() > 1 && self.current_index() > committed;
+        let known_committed = if is_last_uncommitted { &all[..all.len() - 1] } else { all };
+
+        let newest_id = newest_cluster_id(all);
+        if newest_id == newest_cluster_id(known_committed) { newest_id } else { None }
     }
 
     /// Whether the member with this node's id is this node. The newest configuration with that id
@@ -82,9 +89,14 @@ impl Configurations {
     /// refers to this node unless this node `joined`, which means that it was added later.
     pub(crate) fn matches_node_identity(&self, node: &Config) -> bool {
         let newest = self.stack.iter().rev().find(|(_, members)| members.contains(node.id));
-        match newest.and_then(|(_, members)| members.directory(node.id)) {
-            Some(named) => node.directory.is_none_or(|own| own == named),
-            None => !node.joined,
+        let recorded_directory = newest.and_then(|(_, members)| members.directory(node.id));
+        match (recorded_directory, node.directory) {
+            (Some(recorded), Some(own)) => recorded == own,
+            // A node that runs without a directory id is identified by its node id alone.
+            (Some(_), None) => true,
+            // The initial configuration records no directories, and neither do those that older
+            // versions of this library wrote. They cannot mean a node that joined later.
+            (None, _) => !node.joined,
         }
     }
 
@@ -111,15 +123,21 @@ impl Configurations {
     /// Forgets the configurations that were replaced at or before `index`, where the log begins
     /// now.
     pub(crate) fn compact(&mut self, index: LogIndex) {
-        let replaced = self.stack.partition_point(|(from, _)| *from <= index).saturating_sub(1);
-        self.stack.drain(..replaced);
+        let new_first = self.slot_in_effect_at(index);
+        self.stack.drain(..new_first);
     }
 
     /// Panics if it keeps a configuration that was replaced up to the log's base.
     pub(crate) fn check_invariants(&self, base: LogIndex) {
-        let second = self.stack.get(1);
-        assert!(second.is_none_or(|(from, _)| *from > base), "compacted configurations pile up");
+        if let Some((second_index, _)) = self.stack.get(1) {
+            assert!(*second_index > base, "compacted configurations pile up");
+        }
     }
+}
+
+/// The cluster id in the newest of these configurations that records one.
+fn newest_cluster_id(configurations: &[(LogIndex, Membership)]) -> Option<DirectoryId> {
+    configurations.iter().rev().find_map(|(_, members)| members.cluster())
 }
 
 #[cfg(test)]

@@ -14,8 +14,12 @@ use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use crate::types::{DirectoryId, NodeId};
+
+/// The version of a contact that nobody has announced: its address comes from a configuration.
+const UNANNOUNCED: u64 = 0;
 
 /// Address book entry: the address and the metadata of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,12 +71,17 @@ impl Contacts {
         let mut entries = remembered;
         for (&id, address) in &configured {
             let entry = entries.entry(id).or_default();
-            if entry.version == 0 {
-                entry.address.clone_from(address); // No node has sent another address.
+            if entry.version == UNANNOUNCED {
+                entry.address.clone_from(address);
             }
         }
-        let before = entries.get(&own).map_or(0, |entry| entry.version);
-        let version = now_ms.map_or(before, |now| now.max(before.saturating_add(1)));
+
+        let remembered_version = entries.get(&own).map_or(UNANNOUNCED, |entry| entry.version);
+        let version = match now_ms {
+            // Even if the clock was set back, this announcement must be newer than the last one.
+            Some(now_ms) => now_ms.max(remembered_version.saturating_add(1)),
+            None => remembered_version,
+        };
         entries.insert(own, Contact { version, ..contact });
         Self { own, entries, configured, alternatives: BTreeMap::new() }
     }
@@ -89,15 +98,14 @@ impl Contacts {
     #[must_use]
     pub fn address(&self, id: NodeId, failures: usize) -> Option<&str> {
         let last_known = self.entries.get(&id).map(|entry| &entry.address);
-        let (configured, alternative) = (self.configured.get(&id), self.alternatives.get(&id));
-        // Every second attempt goes to the last known address. In between, the configured address
-        // and the alternative take turns.
-        let other = match failures % 4 {
-            1 => configured.or(alternative),
-            3 => alternative.or(configured),
-            _ => None,
+        let configured = self.configured.get(&id);
+        let alternative = self.alternatives.get(&id);
+        let address = match failures % 4 {
+            1 => configured.or(alternative).or(last_known),
+            3 => alternative.or(configured).or(last_known),
+            _ => last_known,
         };
-        other.or(last_known).map(String::as_str)
+        address.map(String::as_str)
     }
 
     /// Updates an address: the node answered at `there` instead of `before`, its last known
@@ -120,7 +128,8 @@ impl Contacts {
         let known = self.entries.get(&id).cloned().unwrap_or_default();
         let metadata =
             if metadata.is_empty() { known.metadata.clone() } else { metadata.to_owned() };
-        if id == self.own || (known.address == address && known.metadata == metadata) {
+        let is_unchanged = known.address == address && known.metadata == metadata;
+        if id == self.own || is_unchanged {
             return false;
         }
         let version = known.version.saturating_add(1);
@@ -133,39 +142,53 @@ impl Contacts {
     /// newer version. Returns whether any contact changed.
     pub fn merge(&mut self, told: Vec<(NodeId, Contact)>) -> bool {
         let mut changed = false;
-        for (id, Contact { address, metadata, version, directory: _ }) in told {
-            let known = self.entries.get(&id);
-            // Of two addresses with the same version either may be right, so the peer's becomes the
-            // alternative. That does not apply to version 0: such an address comes from another
-            // node's configuration, and may be meant only for that node.
-            let is_tie = |known: &Contact| known.version == version && known.address != address;
-            if version > 0 && known.is_some_and(is_tie) {
-                self.alternatives.insert(id, address);
-                continue;
-            }
-            if known.is_some_and(|known| known.version >= version)
-                || (known.is_none() && self.entries.len() >= Self::MAX)
-            {
-                continue;
-            }
-
-            changed = true;
-            if id != self.own {
-                let directory = known.and_then(|known| known.directory);
-                self.entries.insert(id, Contact { address, metadata, version, directory });
-            } else if let Some(own) = self.entries.get_mut(&id) {
-                // The peer has a newer version of this node's own contact, for example because this
-                // node's clock was ahead at an earlier start. The present address must win.
-                own.version = version.saturating_add(1);
-            }
+        for (id, contact) in told {
+            let is_changed = self.merge_one(id, contact);
+            changed |= is_changed;
         }
         changed
+    }
+
+    /// Merges what a peer has `told` about the node `id`. Returns whether the contact changed.
+    fn merge_one(&mut self, id: NodeId, told: Contact) -> bool {
+        let Some(known) = self.entries.get_mut(&id) else {
+            // The node is new to this book.
+            if self.entries.len() >= Self::MAX {
+                return false;
+            }
+            self.entries.insert(id, Contact { directory: None, ..told });
+            return true;
+        };
+
+        match told.version.cmp(&known.version) {
+            Ordering::Less => false,
+            Ordering::Equal => {
+                // Either address may be right, so the peer's address becomes the alternative. An
+                // address from another node's configuration is left out, because it may be meant
+                // only for that node.
+                if told.version != UNANNOUNCED && told.address != known.address {
+                    self.alternatives.insert(id, told.address);
+                }
+                false
+            }
+            Ordering::Greater if id == self.own => {
+                // This node's clock may have been ahead at an earlier start. The node knows its own
+                // address best, so it keeps the address and outbids the peer's version.
+                known.version = told.version.saturating_add(1);
+                true
+            }
+            Ordering::Greater => {
+                *known = Contact { directory: known.directory, ..told };
+                true
+            }
+        }
     }
 
     /// Records the address that an admitted node has announced for itself. If its contact has
     /// another address, this one becomes the second address to try, whatever its version.
     pub fn record_address(&mut self, id: NodeId, address: &str) {
-        if self.entries.get(&id).is_some_and(|known| known.address != address) {
+        let Some(known) = self.entries.get(&id) else { return };
+        if known.address != address {
             self.alternatives.insert(id, address.to_owned());
         }
     }
@@ -194,8 +217,11 @@ impl Contacts {
     /// any contact changed.
     pub fn forget_directories(&mut self, which: impl Fn(NodeId) -> bool) -> bool {
         let mut changed = false;
-        for (_, entry) in self.entries.iter_mut().filter(|(id, _)| which(**id)) {
-            changed |= entry.directory.take().is_some();
+        for (&id, entry) in &mut self.entries {
+            if which(id) && entry.directory.is_some() {
+                entry.directory = None;
+                changed = true;
+            }
         }
         changed
     }

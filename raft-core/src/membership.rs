@@ -97,11 +97,12 @@ impl Membership {
         if lists.voters.is_empty() {
             return Err(MembershipError::NoVoters);
         }
-        let votes = |id: &&NodeId| lists.voters.binary_search(id).is_ok();
-        match lists.learners.iter().find(votes) {
-            Some(&id) => Err(MembershipError::VoterAndLearner(id)),
-            None => Ok(lists.into()),
+        for &learner in &lists.learners {
+            if lists.voters.binary_search(&learner).is_ok() {
+                return Err(MembershipError::VoterAndLearner(learner));
+            }
         }
+        Ok(lists.into())
     }
 
     /// The voters, in order; in a joint phase those of the new configuration.
@@ -151,8 +152,10 @@ impl Membership {
     /// not that member.
     #[must_use]
     pub fn directory(&self, id: NodeId) -> Option<DirectoryId> {
-        let named = &self.lists.directories;
-        named.binary_search_by_key(&id, |(id, _)| *id).ok().map(|at| named[at].1)
+        let directories = &self.lists.directories;
+        let slot = directories.binary_search_by_key(&id, |(member, _)| *member).ok()?;
+        let (_, directory) = directories[slot];
+        Some(directory)
     }
 
     /// The id of the cluster, if one is recorded: the directory of the leader that recorded it.
@@ -170,10 +173,14 @@ impl Membership {
         directories: impl IntoIterator<Item = (NodeId, DirectoryId)>,
     ) -> Self {
         let mut lists = (*self.lists).clone();
-        lists.cluster = lists.cluster.or(cluster);
-        let unknown =
-            |(id, _): &(NodeId, DirectoryId)| self.contains(*id) && self.directory(*id).is_none();
-        lists.directories.extend(directories.into_iter().filter(unknown));
+        if lists.cluster.is_none() {
+            lists.cluster = cluster;
+        }
+        for (id, directory) in directories {
+            if self.contains(id) && self.directory(id).is_none() {
+                lists.directories.push((id, directory));
+            }
+        }
         lists.directories.sort_unstable();
         lists.directories.dedup_by_key(|(id, _)| *id);
         lists.into()
@@ -188,16 +195,16 @@ impl Membership {
     /// The configuration that a joint phase leads to; outside of one, the same configuration.
     #[must_use]
     pub fn target(&self) -> Self {
-        self.rebuild_keeping_directory_ids(self.new_voters_and_learners())
+        self.carry_names_to(self.target_lists())
     }
 
     /// A membership of `lists`, with the cluster id and the directories that `self` records.
-    fn rebuild_keeping_directory_ids(&self, lists: Lists) -> Self {
+    fn carry_names_to(&self, lists: Lists) -> Self {
         Self::from(lists).named(self.lists.cluster, self.lists.directories.iter().copied())
     }
 
     /// The lists of the target, without directories and cluster id.
-    fn new_voters_and_learners(&self) -> Lists {
+    fn target_lists(&self) -> Lists {
         let Lists { voters, outgoing: _, learners, .. } = &*self.lists;
         Lists { voters: voters.clone(), learners: learners.clone(), ..Lists::default() }
     }
@@ -205,10 +212,10 @@ impl Membership {
     /// The [target](Self::target) with `id` as a voter, promoted if it is a learner.
     #[must_use]
     pub fn with_voter(&self, id: NodeId) -> Self {
-        let mut target = self.new_voters_and_learners();
+        let mut target = self.target_lists();
         target.learners.retain(|&learner| learner != id);
         target.voters = sorted_unique(target.voters.into_iter().chain([id]));
-        self.rebuild_keeping_directory_ids(target)
+        self.carry_names_to(target)
     }
 
     /// The [target](Self::target) with `id` as a learner, demoted if it is a voter.
@@ -216,9 +223,9 @@ impl Membership {
     /// # Errors
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
     pub fn with_learner(&self, id: NodeId) -> Result<Self, MembershipError> {
-        let mut target = self.without(id)?.new_voters_and_learners();
+        let mut target = self.without(id)?.target_lists();
         target.learners = sorted_unique(target.learners.into_iter().chain([id]));
-        Ok(self.rebuild_keeping_directory_ids(target))
+        Ok(self.carry_names_to(target))
     }
 
     /// The [target](Self::target) without `id`.
@@ -226,10 +233,10 @@ impl Membership {
     /// # Errors
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
     pub fn without(&self, id: NodeId) -> Result<Self, MembershipError> {
-        let stays = |&&member: &&NodeId| member != id;
-        let keep = |ids: &[NodeId]| ids.iter().filter(stays).copied().collect::<Vec<_>>();
-        let rest = Self::from_parts(keep(&self.lists.voters), [], keep(&self.lists.learners))?;
-        Ok(self.rebuild_keeping_directory_ids((*rest.lists).clone()))
+        let voters = self.lists.voters.iter().copied().filter(|&voter| voter != id);
+        let learners = self.lists.learners.iter().copied().filter(|&learner| learner != id);
+        let rest = Self::from_parts(voters, [], learners)?;
+        Ok(self.carry_names_to((*rest.lists).clone()))
     }
 
     /// The next configuration to append on the way from this one to `target`. Neither of the two
@@ -243,18 +250,18 @@ impl Membership {
     #[doc(alias = "joint consensus")]
     #[must_use]
     pub fn toward(&self, target: &Self) -> Self {
-        let missing_in = |ids: &[NodeId], others: &[NodeId]| {
+        let count_missing = |ids: &[NodeId], others: &[NodeId]| {
             ids.iter().filter(|id| others.binary_search(id).is_err()).count()
         };
-        let joined = missing_in(&target.lists.voters, &self.lists.voters);
-        let left = missing_in(&self.lists.voters, &target.lists.voters);
+        let joined = count_missing(&target.lists.voters, &self.lists.voters);
+        let left = count_missing(&self.lists.voters, &target.lists.voters);
 
-        let mut next = target.new_voters_and_learners();
+        let mut next = target.target_lists();
         if joined + left > 1 {
             next.outgoing.clone_from(&self.lists.voters);
         }
-        self.rebuild_keeping_directory_ids(next)
-            .named(target.lists.cluster, target.lists.directories.iter().copied())
+        let with_present_names = self.carry_names_to(next);
+        with_present_names.named(target.lists.cluster, target.lists.directories.iter().copied())
     }
 
     /// Whether the nodes for which `has` is true form a quorum: a majority, in both halves of a

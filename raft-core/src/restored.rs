@@ -72,10 +72,7 @@ impl Restored {
 
     /// Checks whether this can be the state of a Raft node.
     pub(crate) fn validate(&self) -> Result<(), StartError> {
-        let base = self.base.position;
-        let mut last = base;
-        let snapshot = self.snapshot.as_ref().map(|snapshot| snapshot.base.position);
-        let mut snapshot_in_log = snapshot.is_none_or(|snapshot| snapshot == base);
+        let mut last = self.base.position;
         for entry in &self.entries {
             if entry.index.0 != last.index.0.wrapping_add(1) {
                 return Err(StartError::Gap { expected: last.index.next(), found: entry.index });
@@ -84,7 +81,6 @@ impl Restored {
                 return Err(StartError::TermFalls(entry.position()));
             }
             last = entry.position();
-            snapshot_in_log |= snapshot == Some(last);
         }
 
         if last.index > INDEX_MAX {
@@ -96,12 +92,19 @@ impl Restored {
         if last.term > self.hard_state.term {
             return Err(StartError::TermAheadOfVote { last, term: self.hard_state.term });
         }
+        self.validate_snapshot()
+    }
 
-        match snapshot {
-            None if base.index > LogIndex(0) => Err(StartError::NoSnapshot { base }),
-            Some(snapshot) if !snapshot_in_log => Err(StartError::SnapshotOffLog { snapshot }),
-            _ => Ok(()),
-        }
+    /// Checks that the snapshot and the log together hold all entries, and agree where they meet.
+    fn validate_snapshot(&self) -> Result<(), StartError> {
+        let base = self.base.position;
+        let Some(snapshot) = &self.snapshot else {
+            let is_compacted = base.index > LogIndex(0);
+            return if is_compacted { Err(StartError::NoSnapshot { base }) } else { Ok(()) };
+        };
+        let end = snapshot.base.position;
+        let ends_in_log = end == base || self.entries.iter().any(|entry| entry.position() == end);
+        if ends_in_log { Ok(()) } else { Err(StartError::SnapshotOffLog { snapshot: end }) }
     }
 }
 

@@ -74,11 +74,16 @@ impl Write {
         truncate_from: Option<LogIndex>,
         entries: Vec<Entry>,
     ) -> Self {
-        let term = entries.last().map(|entry| entry.term);
-        let term = term.or(hard_state.map(|state| state.term)).unwrap_or_default();
-        let index = entries.last().map(|entry| entry.index);
-        let index = index.or(truncate_from.map(LogIndex::prev)).unwrap_or_default();
-        let ticket = WriteId { boot_id: None, number: 0, mark: LogMark { term, index } };
+        let mark = match entries.last() {
+            Some(last) => LogMark { term: last.term, index: last.index },
+            // Without entries, only a truncation shows where the log ends. What the arguments do
+            // not tell is 0.
+            None => LogMark {
+                term: hard_state.map_or(Term(0), |state| state.term),
+                index: truncate_from.map_or(LogIndex(0), LogIndex::prev),
+            },
+        };
+        let ticket = WriteId { boot_id: None, number: 0, mark };
         Self {
             ticket,
             group: GroupId::default(),
@@ -96,7 +101,8 @@ impl Write {
         entries: Vec<Entry>,
     ) -> Self {
         let mut write = Self::detached(hard_state, None, entries);
-        write.ticket.mark.index = write.ticket.mark.index.max(snapshot.index());
+        let log_end = &mut write.ticket.mark.index;
+        *log_end = snapshot.index().max(*log_end);
         write.snapshot = Some(Box::new(snapshot));
         write
     }
