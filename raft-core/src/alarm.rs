@@ -1,21 +1,28 @@
 //! The timers of a node, for model checkers, which have no clock.
 //!
-//! With real times a node would have infinitely many states. So a model checker *normalizes* time
-//! after each step: the clock and all expired deadlines move to [`Alarm::ORIGIN`], and each pending
-//! deadline moves to the fixed moment of its kind, its [`Alarm`]. The checker then chooses which
-//! alarm fires next.
+//! A node stores its clock and its deadlines, so with real times it would have infinitely many
+//! states. A model checker therefore *normalizes* the node's time after each step:
+//!
+//! - The clock, and every deadline that has expired, move to the fixed time [`Alarm::ORIGIN`].
+//! - Every pending deadline moves to a fixed time just after the origin. Each kind of timer, an
+//!   [`Alarm`], has its own such time.
+//!
+//! The checker then chooses which alarm fires next.
 
 use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Timer of a node whose [time is abstracted](crate::Node::normalize_time) for model checking. To
-/// fire one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
-/// [`fires_at`](Self::fires_at), and call [`normalize_time`](crate::Node::normalize_time) again.
+/// A kind of timer of a node whose [time is normalized](crate::Node::normalize_time). The number of
+/// a variant is its deadline, in nanoseconds after [`Alarm::ORIGIN`].
+///
+/// To fire an alarm, [`step`](crate::Node::step) the node with
+/// [`Input::Timer`](crate::Input::Timer) at the time [`fires_at`](Self::fires_at). Then call
+/// [`normalize_time`](crate::Node::normalize_time) again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
-    /// Leader stickiness timeout: a follower has not heard from its leader for so long that it may
-    /// vote for others (thesis §4.2.3). Nothing else happens then.
+    /// A follower has not heard from its leader for so long that it may vote for other nodes again
+    /// (leader stickiness, thesis §4.2.3). The follower sends nothing when this alarm fires.
     Stickiness = 1,
     /// A leader's heartbeat is due, or a follower repeats a request for a read index or for a chunk
     /// of a snapshot.
@@ -24,39 +31,45 @@ pub enum Alarm {
     Election,
     /// A leader gives up a transfer of leadership (thesis §3.10).
     Transfer,
-    /// The node's disk counts as hanging: a leader steps down, and any other node does not
-    /// campaign.
+    /// A disk write has taken so long that the disk counts as hanging. A leader steps down, and any
+    /// other node does not campaign.
     Disk,
     /// A leader steps down because it has not heard from a majority (thesis §6.2).
     Quorum,
-    /// Other timeouts: for notifying a removed member, for a learner's catch-up round, for the
-    /// source of a snapshot, for a read.
+    /// Any other timeout: the wait for a removed member to learn of its removal, for a learner to
+    /// catch up, for the peer that sends a snapshot, or for a read.
     Other,
 }
 
 impl Alarm {
-    /// Time origin: the clock of a node after [`normalize_time`](crate::Node::normalize_time). Also
-    /// start a node at this time.
+    /// The clock of a node after [`normalize_time`](crate::Node::normalize_time). A model checker
+    /// also starts its nodes at this time. The value is far from zero, because a timer that is
+    /// stored as its start lies before the origin.
     pub const ORIGIN: Instant = Instant::from_nanos(1 << 62);
 
-    /// The deadline of this timer. The deadlines rise in the order of the variants, so a step at
-    /// one of them finds the earlier ones expired too. A leader then acts only on the most urgent
-    /// of its timers. These rise in urgency from `Heartbeat` to `Quorum`, so that each can fire.
+    /// The deadline of this alarm.
+    ///
+    /// The deadlines rise in the order of the variants. So when an alarm fires, the node finds the
+    /// deadlines of all earlier variants expired too. A leader with several expired timers acts
+    /// only on the most urgent one. That is why the variants from `Heartbeat` to `Quorum` are
+    /// ordered by rising urgency: an earlier alarm never hides the alarm that was fired.
     #[must_use]
     pub const fn fires_at(self) -> Instant {
         Instant::from_nanos(Self::ORIGIN.as_nanos() + self as u64)
     }
 }
 
-/// Normalizes deadlines: those up to `passed` have expired, the others are pending.
+/// Normalizes the deadlines of a node after one step.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeNormalizer {
+    /// The time that the step has reached. Deadlines up to this time have expired, and later ones
+    /// are pending.
     pub(crate) passed: Instant,
 }
 
 impl TimeNormalizer {
-    /// Maps a deadline to the origin if it has expired, else to the time of `alarm`. A deadline of
-    /// `FAR_FUTURE` means never, and stays.
+    /// Moves an expired deadline to the origin, and a pending deadline to the time of `alarm`. A
+    /// timer that is not running has the deadline `FAR_FUTURE`, and keeps it.
     pub(crate) fn normalize_deadline(self, deadline: &mut Instant, alarm: Alarm) {
         if *deadline <= self.passed {
             *deadline = Alarm::ORIGIN;
@@ -65,8 +78,8 @@ impl TimeNormalizer {
         }
     }
 
-    /// For a timer that is stored as its start, `moment`, and expires `timeout` later. Moves the
-    /// start so that the deadline is normalized.
+    /// Normalizes a timer that is stored as its `start`, and expires `timeout` later. Moves `start`
+    /// so that `start + timeout` is the normalized deadline.
     pub(crate) fn normalize_timer_start(
         self,
         start: &mut Instant,

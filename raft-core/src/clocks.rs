@@ -1,13 +1,15 @@
 //! Compares the wall clocks of the members, and chooses the timestamps of entries.
 //!
-//! Timestamps of entries never fall, so a leader whose clock is ahead would move the cluster's time
-//! ahead for good. It uses its own clock only while that is close to the median of all clocks, and
-//! otherwise the median.
+//! Timestamps of entries never fall. So a leader whose clock is ahead would move the cluster's time
+//! ahead for good. To prevent that, a leader uses its own clock only while that clock is close to
+//! the median of all members' clocks. Otherwise it uses the median.
 //!
-//! Each message carries its sender's wall clock. The receiver subtracts its own monotonic clock,
-//! and keeps that *distance*; adding it to a later monotonic time gives the peer's clock at that
-//! time. A message's delay makes the distance too small, never too great. So the greatest recent
-//! distance is the best estimate.
+//! Each message carries its sender's wall clock. The receiver computes the *distance*: the sender's
+//! wall clock minus the receiver's monotonic clock. At any later moment, the monotonic clock plus
+//! the distance gives the sender's wall clock.
+//!
+//! Each message is one sample of the distance. The message's time in transit makes the sample too
+//! small, never too great. So the greatest recent sample is the best estimate.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,8 +17,8 @@ use core::time::Duration;
 
 use crate::types::{Instant, NodeId, Timestamp};
 
-/// The length of a window of samples. Only the current window and the one before it count, so that
-/// the estimate follows a clock that was set back.
+/// Samples are grouped into windows of this length. Only the current window and the previous window
+/// count. Otherwise an old, great sample would hide for ever that a peer's clock was set back.
 const WINDOW: Duration = Duration::from_secs(2);
 
 /// How long a node's clock counts after its last message.
@@ -38,9 +40,10 @@ pub struct Clocks {
 struct ClockOffset {
     /// The greatest distance in the current window.
     greatest: i64,
-    /// The greatest distance in the window before it, unless a long silence lay in between.
+    /// The greatest distance in the previous window. `None` if there was none, or if a long silence
+    /// or a reset came after it.
     previous_greatest: Option<i64>,
-    /// `None` after a reset: the next sample replaces both distances.
+    /// When the current window began. `None` after `Clocks::reset`, until the next sample.
     window_start: Option<Instant>,
     last_heard: Instant,
 }
@@ -50,9 +53,9 @@ impl Clocks {
     /// is wrong.
     pub const SKEW_MS_MAX: u64 = 1000;
 
-    /// Records a clock sample: a message that arrived at `now`, a monotonic time, and that was sent
-    /// when the wall clock of `peer` showed `time`. A `time` of 0 means that the message carried no
-    /// clock, and is ignored.
+    /// Records a clock sample from a message of `peer`. `time` is the peer's wall clock in the
+    /// message, and `now` is this node's monotonic clock at the arrival. A `time` of 0 means that
+    /// the message carried no clock, and is ignored.
     pub fn observe(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
         if time == NO_CLOCK {
             return;
@@ -62,16 +65,16 @@ impl Clocks {
         offset.add_sample(distance, now);
     }
 
-    /// Resets the estimate for a peer, because it may have restarted with another clock: only its
-    /// messages from now on count.
+    /// Notes that a peer may have restarted with another clock. The peer's next sample replaces the
+    /// estimate, instead of being compared with the earlier samples.
     pub fn reset(&mut self, peer: NodeId) {
         if let Some(offset) = self.peers.get_mut(&peer) {
             offset.window_start = None;
         }
     }
 
-    /// Recent activity: whether the peer has just sent a message, as a leader does with every
-    /// heartbeat.
+    /// Whether the peer has sent a message within the last two seconds. A live leader has, because
+    /// it sends heartbeats.
     #[must_use]
     pub fn is_recently_active(&self, now: Instant, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|offset| now < offset.last_heard.after(WINDOW))
@@ -83,8 +86,8 @@ impl Clocks {
         !self.peers.values().any(|offset| offset.is_fresh(now))
     }
 
-    /// Cluster time, the timestamp for the next entry: `own`, this node's wall clock, if that is
-    /// close to the median of all clocks, else the median.
+    /// The timestamp for the next entry. It is `own`, this node's wall clock, if that is close to
+    /// the median of all clocks. Otherwise it is the median.
     #[must_use]
     pub fn cluster_time(&self, now: Instant, own: Timestamp) -> Timestamp {
         let fresh = self.peers.values().filter(|offset| offset.is_fresh(now));
@@ -147,8 +150,9 @@ impl ClockOffset {
     }
 }
 
-/// This node's clock if it is close to the median of all, else the median. Of two middle values the
-/// earlier one counts, because a time that is too late could not be taken back.
+/// Returns `own` if it is close to the median of all clocks, and else the median. With an even
+/// number of clocks, the median is the earlier of the two middle values, because a timestamp that
+/// is too late could not be taken back.
 fn replace_outlier_with_median(own: u64, peer_clocks: Vec<u64>) -> u64 {
     let mut clocks = peer_clocks;
     clocks.push(own);

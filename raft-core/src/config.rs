@@ -15,30 +15,39 @@ pub struct Config {
     pub id: NodeId,
     /// The Raft group; 0 in a cluster with a single group.
     pub group: GroupId,
-    /// The random id of the data directory that holds this node's log. It tells this node from an
-    /// earlier or later member with the same `id`: the membership entries of the log
-    /// [record](crate::Membership::directory) each member's directory, and an entry with another
-    /// directory for this `id` refers to another node. With `None`, the default, every entry with
-    /// this `id` refers to this node.
-    pub directory: Option<DirectoryId>,
-    /// Whether the directory was created to join an existing cluster. Another node may have had
-    /// this `id` before, so the node neither campaigns nor votes until its log records its own
-    /// directory. Add it as a learner first, and make it a voter once it has that entry. False
-    /// unless set.
-    pub joined: bool,
-    /// The seed of the election timeout jitter, which is also the boot id of the node: use a fresh
-    /// random number at every start. With an earlier start's seed, the node mistakes a late answer
-    /// to a request of that start for a fresh one, and may serve a stale read. Two runs with the
-    /// same seed and the same inputs give the same outputs, byte for byte.
-    pub seed: u64,
-    /// Election timeout, before jitter: a follower that hears nothing campaigns after a random time
-    /// between this and twice this (§5.2), and a leader that hears from no quorum for twice this
-    /// steps down. At least four times `heartbeat_interval`; 300 ms unless set. With leases it must
-    /// be the same on all members, and may only be changed while leases are off everywhere, because
-    /// a lease relies on the time for which the others refuse their votes.
+    /// The random id of the data directory that holds this node's log. It distinguishes this node
+    /// from an earlier or later member with the same `id`.
     ///
-    /// It is a lower bound: a node that measures slow answers or syncs gives an
-    /// [election](crate::Node::election_latency), a quorum and a transfer more time.
+    /// The membership entries of the log [record](crate::Membership::directory) each member's
+    /// directory. An entry that records another directory for this `id` refers to another node.
+    /// With `None`, the default, the node makes no such comparison.
+    pub directory: Option<DirectoryId>,
+    /// Whether this node was first started to join an existing cluster, rather than as an initial
+    /// member. False unless set.
+    ///
+    /// Another node may have had this `id` before. So a joining node neither campaigns nor votes
+    /// until an entry in its log records its own directory. Add the node as a learner first, and
+    /// make it a voter once it has that entry.
+    pub joined: bool,
+    /// A random number that must be new at every start. It seeds the jitter of the election
+    /// timeout, and is part of the id of every request that the node sends.
+    ///
+    /// If a restarted node reuses a seed, it reuses request ids. It can then mistake a late answer
+    /// from before the restart for a fresh answer, and serve a stale read.
+    ///
+    /// With the same seed and the same inputs, a node gives the same outputs, byte for byte.
+    pub seed: u64,
+    /// The election timeout before jitter; 300 ms unless set. It must be at least four times
+    /// `heartbeat_interval`.
+    ///
+    /// A follower that hears from no leader campaigns after a random time between one and two
+    /// timeouts (§5.2). A leader that hears from no quorum for two timeouts steps down. These times
+    /// are lower bounds: a node that measures slow answers or slow syncs waits longer for an
+    /// [election](crate::Node::election_latency), a quorum or a leadership transfer.
+    ///
+    /// A leader's lease relies on the followers refusing their votes for this long. So with leases
+    /// the timeout must be the same on all members, and may only be changed while leases are off
+    /// everywhere.
     pub election_timeout: Duration,
     /// How often an idle leader shows that it is alive; 50 ms unless set.
     pub heartbeat_interval: Duration,
@@ -55,9 +64,9 @@ pub struct Config {
     /// index before it refuses proposals; 64 MiB unless set.
     #[doc(alias = "backpressure")]
     pub uncommitted_bytes_max: u64,
-    /// Backpressure from the state machine: how many bytes of committed entries are handed out
-    /// before the state machine reports [`Input::Applied`](crate::Input::Applied); 16 MiB unless
-    /// set.
+    /// Backpressure from the state machine: how many bytes of committed entries the state machine
+    /// may have been given without reporting them as [`Input::Applied`](crate::Input::Applied); 16
+    /// MiB unless set.
     #[doc(alias = "backpressure")]
     pub unapplied_bytes_max: u64,
     /// Backpressure on reads: how many reads may wait for their index at once; 100,000 unless set.
@@ -66,53 +75,65 @@ pub struct Config {
     /// The largest message that the transport carries, in bytes: nothing larger is accepted into
     /// the log or sent; 4 MiB unless set.
     pub frame_bytes_max: u64,
-    /// A new snapshot of the state machine is [due](crate::Output::snapshot_due) (§7) when the
-    /// entries applied since the newest snapshot have as many bytes as that snapshot, and at least
-    /// this many; 64 MiB unless set. So writing snapshots costs at most as much as writing the log,
-    /// until the state outgrows `snapshot_after_bytes_max`.
+    /// The lower bound of the *snapshot threshold*; 64 MiB unless set.
     ///
-    /// While a follower catches up from a snapshot, the leader waits for this many bytes and the
-    /// size of its newest snapshot. With `stagger_snapshots`, the threshold is up to a quarter
-    /// lower, and the cost up to a third higher.
+    /// A new snapshot is [due](crate::Output::snapshot_due) (§7) when the entries that were applied
+    /// since the newest snapshot reach the threshold, in bytes. The threshold is the size of the
+    /// newest snapshot, kept between this value and `snapshot_after_bytes_max`. So up to that upper
+    /// bound, snapshots write no more bytes than the log does.
+    ///
+    /// A leader puts off a snapshot while a lagging follower needs entries that the compaction
+    /// would drop. It waits at most until the new entries reach this value plus the size of the
+    /// newest snapshot.
     pub snapshot_after_bytes: u64,
-    /// After this many bytes of applied entries a snapshot is due even if the newest snapshot is
-    /// larger; 128 MiB unless set. This limits the memory for the log, and the time in which a
-    /// restarted node applies it again. The disk pays for it: a state of ten times this size writes
-    /// ten bytes of snapshots for each byte of entries. It has no effect below
-    /// `snapshot_after_bytes`.
+    /// The upper bound of the snapshot threshold; 128 MiB unless set. If it is less than
+    /// `snapshot_after_bytes`, that value wins.
+    ///
+    /// This bound limits the memory for the log, and the time that a restarted node needs to apply
+    /// the log again. The price is more writing: a state of ten times this size writes ten bytes of
+    /// snapshots for each byte of entries.
     pub snapshot_after_bytes_max: u64,
-    /// Whether each voter lowers the snapshot threshold by a different part, of less than a
-    /// quarter. All logs grow alike, so otherwise all nodes are busy with a snapshot at the same
-    /// time, and every majority is slow. Off by default; raft-grpc turns it on.
+    /// Whether the voters take their snapshots at different times. Off by default; raft-grpc turns
+    /// it on.
+    ///
+    /// All logs grow alike. So without this option all nodes are busy with a snapshot at the same
+    /// time, and every majority is slow. With it, each voter lowers its snapshot threshold by a
+    /// different amount, of less than a quarter. Snapshots then write up to a third more.
     pub stagger_snapshots: bool,
-    /// How many bytes of entries before a snapshot's end stay in the log, so that a follower that
-    /// was away for a moment needs no snapshot; 16 MiB unless set.
+    /// How many bytes of entries stay in the log although a snapshot covers them; 16 MiB unless
+    /// set. A follower that was away for a moment can catch up from these entries, and needs no
+    /// snapshot.
     pub trailing_bytes_max: u64,
     /// How many bytes of a snapshot one message carries at the most; 1 MiB unless set.
     pub snapshot_chunk_bytes_max: u64,
-    /// Pipelining window for snapshots: how many bytes may be sent and not stored yet. With 0, the
-    /// default, one chunk travels at a time; raft-grpc chooses eight chunks.
+    /// Pipelining window for snapshots: how many bytes of a snapshot may have been sent before the
+    /// receiver has stored them. The smaller of the sender's and the receiver's window counts. With
+    /// 0, the default, one chunk travels at a time; raft-grpc sets the size of eight chunks.
     ///
-    /// The smaller of the sender's and the receiver's window counts. With a window, the receiver's
-    /// storage may get a [chunk](crate::Incoming::Chunk) before it has answered the last one. It
-    /// must answer each chunk once and in order, and skip a chunk that does not begin where its
+    /// A window asks more of the receiver's storage, which may get a
+    /// [chunk](crate::Incoming::Chunk) before it has answered the previous chunk. The storage must
+    /// answer each chunk once and in order. It must skip a chunk that does not begin where the
     /// stored bytes end.
     ///
-    /// Pipelined snapshots need ordered delivery: each gap resets the window, which makes a
-    /// transfer far slower than no pipelining.
+    /// A window also needs a transport that delivers in order. Each chunk that arrives out of order
+    /// resets the window, which makes a download far slower than it is without a window.
     #[doc(alias = "pipelining")]
     pub snapshot_window_bytes: u64,
     /// When a leader makes a learner a voter by itself; never unless set.
     pub promotion: Promotion,
     /// How far the clocks of two members may drift apart, in millionths, for lease reads (thesis
-    /// §6.4.1). `None`, the default, turns leases off: lease reads ask a majority like all others.
-    /// This value and `election_timeout` must be the same on all members. Until all members run
-    /// with it, clients must not request lease reads.
+    /// §6.4.1). `None`, the default, turns leases off: a lease read then asks a majority, like a
+    /// linearizable read.
+    ///
+    /// This value and `election_timeout` must be the same on all members. Clients must not request
+    /// lease reads until all members run with these values.
     pub lease_clock_drift_ppm: Option<u32>,
-    /// Whether a follower's request for a read index counts as its confirmation of the leader.
+    /// Whether a leader may answer a follower's request for a read index without a round of
+    /// heartbeats, if the two nodes are a majority. The request itself shows that the follower is
+    /// still in the leader's term. Off by default, as in thesis §6.4; raft-grpc turns it on.
+    ///
     /// Among three voters, a linearizable read at a follower then takes two messages instead of
-    /// six. It relies on no clock, and may differ between members. Off by default, as in thesis
-    /// §6.4; raft-grpc turns it on.
+    /// six. The option relies on no clock, and may differ between members.
     pub read_requests_confirm: bool,
 }
 
@@ -122,9 +143,11 @@ pub enum Promotion {
     /// Only when asked to.
     #[default]
     Manual,
-    /// As soon as it has caught up: in rounds, each of which replicates the entries that the log
-    /// held when the round began, until one takes less than an election timeout. So no node stays a
-    /// learner, not even one that an operator made a learner on purpose.
+    /// As soon as the learner has caught up. The leader measures that in rounds: a round ends when
+    /// the learner has all entries that the log held when the round began. The learner has caught
+    /// up when a round takes less than an election timeout.
+    ///
+    /// This promotes every learner, even a node that an operator has made a learner on purpose.
     WhenCaughtUp,
 }
 
@@ -217,9 +240,12 @@ impl Config {
         self.frame_bytes_max.saturating_sub(MESSAGE_OVERHEAD_BYTES + ENTRY_OVERHEAD_BYTES)
     }
 
-    /// How long a lease lasts, by the leader's clock, from the moment at which the leader sent the
-    /// round that confirmed it. Even if the leader's clock is as slow and a follower's as fast as
-    /// allowed, the follower still refuses its vote for that long.
+    /// How long a lease lasts by the leader's clock, or `None` if leases are off. The lease begins
+    /// when the leader sends heartbeats that a majority then answers.
+    ///
+    /// A follower refuses its vote for one election timeout after a heartbeat. The lease must end
+    /// before that, even if the leader's clock is as slow as allowed and the follower's clock is as
+    /// fast as allowed.
     pub(crate) fn lease_duration(&self) -> Option<Duration> {
         let drift = u128::from(self.lease_clock_drift_ppm?);
         let slowest_rate = MILLION - drift;

@@ -1,9 +1,12 @@
-//! The configurations in a log: each takes effect when it is appended, until it is truncated (§6: a
-//! server uses the latest configuration in its log, committed or not).
+//! The configurations in a log. A node uses the latest configuration in its log, committed or not
+//! (§6). A truncation can remove that entry again, so the earlier configurations are kept too.
 //!
-//! A *configuration* is a [`Membership`] with the index of the entry that brought it. Besides the
-//! members' ids it can record the id of the cluster, and each member's *directory*: the random id
-//! of its data directory, which tells it from an earlier member with the same node id.
+//! A *configuration* is a [`Membership`] with the index of the entry that holds it. Besides the
+//! members' node ids, a membership can record two kinds of random ids:
+//!
+//! - The *cluster id* distinguishes this cluster from other clusters.
+//! - A member's *directory* is the id of its data directory. It distinguishes the member from an
+//!   earlier member that had the same node id.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,17 +16,18 @@ use crate::entry::{Entry, Payload};
 use crate::membership::Membership;
 use crate::types::{DirectoryId, LogIndex, NodeId};
 
-/// A stack of memberships by log index. It is never empty, and its indexes rise. The first element
-/// is the membership as of the log's base, the point up to which the log is compacted. No
-/// truncation removes it.
+/// The configurations of one log, the oldest first. The stack is never empty.
+///
+/// The log's *base* is the point up to which the log is compacted. The first configuration is the
+/// one in effect at the base. So it is committed, and no truncation removes it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Configurations {
     stack: Vec<(LogIndex, Membership)>,
 }
 
 impl Configurations {
-    /// Starts with the membership before the log, which the entry at `index` brought, and adds
-    /// those in the log.
+    /// Collects the configurations of a log. `membership` is in effect at the log's base, and
+    /// `index` is the index of the entry that held it. `entries` are the entries after the base.
     pub(crate) fn new<'a>(
         index: LogIndex,
         membership: Membership,
@@ -42,13 +46,14 @@ impl Configurations {
         membership
     }
 
-    /// The index that the membership in effect comes from.
+    /// The index of the entry that holds the membership in effect.
     pub(crate) fn current_index(&self) -> LogIndex {
         let (index, _) = self.stack[self.stack.len() - 1];
         index
     }
 
-    /// The membership as of `index`, at or after the log's base, and the index it comes from.
+    /// The configuration that is in effect at `index`: the index of its entry, and its membership.
+    /// `index` must not be before the log's base.
     pub(crate) fn membership_at(&self, index: LogIndex) -> (LogIndex, &Membership) {
         let (from, membership) = &self.stack[self.slot_in_effect_at(index)];
         (*from, membership)
@@ -61,19 +66,18 @@ impl Configurations {
         appended_by_then.saturating_sub(1)
     }
 
-    /// Whether `id` votes in the configuration as of `committed`, or in a later one, which may
-    /// never be committed.
+    /// Whether `id` is a voter in any configuration that may still count: the one in effect at the
+    /// commit index `committed`, or a later one.
     pub(crate) fn is_possible_voter(&self, id: NodeId, committed: LogIndex) -> bool {
         let committed_and_later = &self.stack[self.slot_in_effect_at(committed)..];
         committed_and_later.iter().any(|(_, membership)| membership.is_voter(id))
     }
 
-    /// The newest cluster id in the log, if it is known to be committed.
-    ///
-    /// Only the last configuration needs the commit index `committed` for that. All earlier ones
-    /// are committed, because a leader appends a configuration only after a commit of the one
-    /// before.
+    /// The newest cluster id in the log. `None` if there is no id, or if the commit index
+    /// `committed` does not show the newest id to be committed.
     pub(crate) fn committed_cluster_id(&self, committed: LogIndex) -> Option<DirectoryId> {
+        // A leader appends a configuration only after the previous one is committed. So only the
+        // last configuration can be uncommitted, and not even that one if it belongs to the base.
         let all = self.stack.as_slice();
         let is_last_uncommitted = all.len() > 1 && self.current_index() > committed;
         let known_committed = if is_last_uncommitted { &all[..all.len() - 1] } else { all };
@@ -82,11 +86,9 @@ impl Configurations {
         if newest_id == newest_cluster_id(known_committed) { newest_id } else { None }
     }
 
-    /// Whether the member with this node's id is this node. The newest configuration with that id
-    /// decides, because an earlier one may refer to a node that had the id before.
-    ///
-    /// A bootstrap configuration, or one that an older program wrote, records no directory. It
-    /// refers to this node unless this node `joined`, which means that it was added later.
+    /// Whether the member that the log lists under the id of `node` really is that node, and not
+    /// another node that had the same id at another time. The newest configuration that lists the
+    /// id decides.
     pub(crate) fn matches_node_identity(&self, node: &Config) -> bool {
         let newest = self.stack.iter().rev().find(|(_, members)| members.contains(node.id));
         let recorded_directory = newest.and_then(|(_, members)| members.directory(node.id));
@@ -94,8 +96,9 @@ impl Configurations {
             (Some(recorded), Some(own)) => recorded == own,
             // A node that runs without a directory id is identified by its node id alone.
             (Some(_), None) => true,
-            // The initial configuration records no directories, and neither do those that older
-            // versions of this library wrote. They cannot mean a node that joined later.
+            // No directory is recorded for the id, as in the initial configuration or in one that
+            // an older release wrote. Such a configuration cannot mean a node that was started to
+            // join the cluster later.
             (None, _) => !node.joined,
         }
     }
@@ -114,20 +117,22 @@ impl Configurations {
     /// Forgets the configurations from the index `from` on; returns true if that changed the
     /// membership.
     pub(crate) fn truncate_from(&mut self, from: LogIndex) -> bool {
+        // The first configuration belongs to the base, and always stays.
         let kept = self.stack.partition_point(|(index, _)| *index < from).max(1);
         let changed = kept < self.stack.len();
         self.stack.truncate(kept);
         changed
     }
 
-    /// Forgets the configurations that were replaced at or before `index`, where the log begins
-    /// now.
+    /// Notes that the log is compacted up to `index`, its new base. The configuration in effect at
+    /// `index` becomes the first one, and all earlier ones are dropped.
     pub(crate) fn compact(&mut self, index: LogIndex) {
         let new_first = self.slot_in_effect_at(index);
         self.stack.drain(..new_first);
     }
 
-    /// Panics if it keeps a configuration that was replaced up to the log's base.
+    /// Panics if the stack still has a configuration that `compact` should have dropped for this
+    /// `base`.
     pub(crate) fn check_invariants(&self, base: LogIndex) {
         if let Some((second_index, _)) = self.stack.get(1) {
             assert!(*second_index > base, "compacted configurations pile up");

@@ -1,14 +1,16 @@
-//! The address book of the members. A member's number, its [`NodeId`], identifies it; its address
-//! may change. Every node announces its own address when it starts, and all nodes exchange the
-//! addresses that they know.
+//! The address book of the members. A member keeps its [`NodeId`], but its address may change. So
+//! every node announces its own address when it starts, and all nodes exchange the addresses that
+//! they know.
 //!
-//! Each contact has a *version*, and the greatest one wins. A node announces itself with the time
-//! of its start as the version, and raises that above any version of its contact that it hears of.
-//! So a member's own announcement takes precedence over what others say. An address that only
-//! comes from a node's configuration has version 0.
+//! A *contact* is what the book holds about one node. Each contact has a *version*. Of two contacts
+//! for the same node, the one with the greater version wins.
 //!
-//! Addresses do not decide [who is a member](crate::transport::Admission): a wrong address only
-//! costs a refused handshake.
+//! A node announces itself with the time of its start as the version. If the node later hears of a
+//! greater version of its own contact, it announces a version above that. So in the end, what a
+//! node says about itself wins over what others say about it.
+//!
+//! A wrong address is safe: it only costs a refused handshake, because
+//! [`Admission`](crate::transport::Admission) decides who is a member without looking at addresses.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -24,16 +26,16 @@ const UNANNOUNCED: u64 = 0;
 /// Address book entry: the address and the metadata of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// Its address.
+    /// The address at which peers call the member.
     pub address: String,
     /// Member metadata: data that the member announces to the others, such as the address for its
     /// clients.
     pub metadata: String,
-    /// The version of this data; nodes keep the greatest.
+    /// The version of `address` and `metadata`; 0 if nobody has announced them.
     pub version: u64,
-    /// The id of the member's data directory at its last successful handshake, for
-    /// [`Admission::admit_inbound`](crate::transport::Admission::admit_inbound). It is not sent to
-    /// other nodes.
+    /// The random id of the data directory with which the member ran at its last successful
+    /// handshake. [`Admission::admit_inbound`](crate::transport::Admission::admit_inbound) uses it
+    /// to notice that the member has lost its disk. It is not sent to other nodes.
     pub directory: Option<DirectoryId>,
 }
 
@@ -41,12 +43,13 @@ pub struct Contact {
 #[derive(Clone, Debug)]
 pub struct Contacts {
     own: NodeId,
+    /// The contact of each known node, this node included. Its address is the *last known* one.
     entries: BTreeMap<NodeId, Contact>,
     /// The addresses in the node's configuration.
     configured: BTreeMap<NodeId, String>,
-    /// A second address to try for a node, which has lost against the one in `entries`. It may be
-    /// the right one all the same: a retired machine with the same number can announce a newer
-    /// version, or answer at the configured address.
+    /// For some nodes, an address that conflicts with the last known address. Calls try it too,
+    /// because the last known address may lead to a retired machine that still runs with the same
+    /// node id.
     alternatives: BTreeMap<NodeId, String>,
 }
 
@@ -54,12 +57,17 @@ impl Contacts {
     /// The most contacts that a node keeps; no cluster has as many members.
     pub const MAX: usize = 1024;
 
-    /// Merges the contacts that the node `remembered` from its last run, the `configured` addresses
-    /// of nodes for which it has learned no other, and the node's own `contact`.
+    /// Builds the address book of the node `own` from three sources:
     ///
-    /// To announce the own contact, pass `now_ms`, the milliseconds since the epoch. The time
-    /// becomes the version, so that it is newer than all earlier announcements even if nothing was
-    /// remembered.
+    /// - `contact` is the node's own contact. Its version is ignored.
+    /// - `remembered` are the contacts that the node stored before its restart.
+    /// - `configured` are the addresses in the node's configuration. They do not replace a
+    ///   remembered address that was announced.
+    ///
+    /// If the node announces its own contact, `now_ms` is the wall clock in milliseconds since the
+    /// epoch. That time becomes the version, which is then newer than earlier announcements even if
+    /// nothing was remembered. With `None` the node announces nothing, and its contact keeps the
+    /// remembered version.
     #[must_use]
     pub fn new(
         own: NodeId,
@@ -92,14 +100,19 @@ impl Contacts {
         &self.entries
     }
 
-    /// The address at which to call a node after this many failures in a row: alternately its last
-    /// known address and another one, which is the configured one or one that a peer knows. After a
-    /// move of the whole cluster, only the configuration has the new addresses.
+    /// The address at which to call the node `id`, after `failures` calls in a row have failed.
+    ///
+    /// The last known address may be outdated. For example, after a move of the whole cluster only
+    /// the configuration has the new addresses. So the calls go through a cycle of four: the last
+    /// known address, the configured address, the last known address again, and the alternative
+    /// address.
     #[must_use]
     pub fn address(&self, id: NodeId, failures: usize) -> Option<&str> {
         let last_known = self.entries.get(&id).map(|entry| &entry.address);
         let configured = self.configured.get(&id);
         let alternative = self.alternatives.get(&id);
+        // A node may have no configured or no alternative address. Then the other of the two stands
+        // in for it, or else the last known address.
         let address = match failures % 4 {
             1 => configured.or(alternative).or(last_known),
             3 => alternative.or(configured).or(last_known),
@@ -108,9 +121,12 @@ impl Contacts {
         address.map(String::as_str)
     }
 
-    /// Updates an address: the node answered at `there` instead of `before`, its last known
-    /// address. Does nothing if the last known address is no longer `before`. Returns whether the
-    /// node's contact changed.
+    /// Notes that the node `id` has answered a call at the address `there`, which becomes its last
+    /// known address. The replaced address becomes the alternative. Returns whether the contact
+    /// changed.
+    ///
+    /// `before` is the address that was the last known one when the call began. If the book has
+    /// learned another address during the call, that address stays.
     pub fn update_address(&mut self, id: NodeId, before: &str, there: &str) -> bool {
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         if entry.address != before || before == there {
@@ -121,9 +137,9 @@ impl Contacts {
         true
     }
 
-    /// Sets a node's address, and its metadata unless that is empty, at the request of an
-    /// operator. This counts until the node itself announces something else. Returns whether the
-    /// node's contact changed.
+    /// Sets a node's address and metadata at the request of an operator. An empty `metadata` keeps
+    /// the known metadata. The new contact holds until that node announces a newer one. A request
+    /// for this node's own contact is ignored. Returns whether the contact changed.
     pub fn set(&mut self, id: NodeId, address: &str, metadata: &str) -> bool {
         let known = self.entries.get(&id).cloned().unwrap_or_default();
         let metadata =
@@ -138,8 +154,8 @@ impl Contacts {
         true
     }
 
-    /// Takes over those of the contacts that a peer has `told` which are unknown here, or have a
-    /// newer version. Returns whether any contact changed.
+    /// Merges the contacts that a peer has `told`: takes over each contact that is unknown here, or
+    /// has a newer version. Returns whether any contact changed.
     pub fn merge(&mut self, told: Vec<(NodeId, Contact)>) -> bool {
         let mut changed = false;
         for (id, contact) in told {
@@ -184,8 +200,9 @@ impl Contacts {
         }
     }
 
-    /// Records the address that an admitted node has announced for itself. If its contact has
-    /// another address, this one becomes the second address to try, whatever its version.
+    /// Records the address that the node `id` has announced for itself in a successful handshake.
+    /// If the book has another address for that node, the announced address becomes the
+    /// alternative. So it is tried even if its version has lost in [`merge`](Self::merge).
     pub fn record_address(&mut self, id: NodeId, address: &str) {
         let Some(known) = self.entries.get(&id) else { return };
         if known.address != address {
@@ -193,9 +210,11 @@ impl Contacts {
         }
     }
 
-    /// Records the metadata of a node, from that node itself. The version does not matter: it stays
-    /// the same when a node starts with other metadata and announces no address. Returns whether
-    /// the node's contact changed.
+    /// Records the metadata that the node `id` has sent about itself. Returns whether the contact
+    /// changed.
+    ///
+    /// [`merge`](Self::merge) alone could miss new metadata: a node that restarts without
+    /// announcing an address keeps its old version. So this method compares no versions.
     pub fn record_metadata(&mut self, id: NodeId, metadata: &str) -> bool {
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         if id == self.own || entry.metadata == metadata {
@@ -205,7 +224,8 @@ impl Contacts {
         true
     }
 
-    /// Records the directory id of a node that was admitted. Returns whether its contact changed.
+    /// Records the id of the data directory that the node `id` has shown in a successful handshake.
+    /// Returns whether the contact changed.
     pub fn record_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
         let Some(entry) = self.entries.get_mut(&id) else { return false };
         let changed = entry.directory != directory;
@@ -213,8 +233,9 @@ impl Contacts {
         changed
     }
 
-    /// Forgets the directories of these nodes, which may come back with new ones. Returns whether
-    /// any contact changed.
+    /// Forgets the data directory of each node that `which` selects, so that the node may come back
+    /// with a new directory, as after its removal from the cluster. Returns whether any contact
+    /// changed.
     pub fn forget_directories(&mut self, which: impl Fn(NodeId) -> bool) -> bool {
         let mut changed = false;
         for (&id, entry) in &mut self.entries {

@@ -1,7 +1,12 @@
-//! Events in a node: enough to log, to count, and to follow it step by step in a specification.
+//! The events that a node reports, for logs, for metrics, and for checkers that compare each step
+//! of the node with a specification.
 //!
-//! A member is known by its *number*, a [`NodeId`], and its *directory*, the random id of its data
-//! directory. A node that replaces a member can have the same number, but has another directory.
+//! The events use these terms:
+//!
+//! - A node's *directory* is the random id of its data directory. A node that replaces a member can
+//!   have the same [`NodeId`], but has another directory.
+//! - A node's *disk epoch* is a counter. The node raises it when it finds that its disk may have
+//!   lost entries.
 
 use crate::membership::Membership;
 use crate::snapshot::SnapshotId;
@@ -27,14 +32,16 @@ pub enum Event {
         /// The term that it led.
         term: Term,
     },
-    /// Disk stall: a leader stepped down because its disk has
-    /// [stayed behind](crate::Node::is_disk_overtaken) those of a majority.
+    /// Disk stall: a leader stepped down because its own disk was [too
+    /// slow](crate::Node::is_disk_overtaken). For too long, the disk lacked entries that a majority
+    /// had already stored.
     DiskStalled {
         /// The term that it led.
         term: Term,
     },
-    /// Campaign deferred: this node did not campaign at its election timeout, because its state
-    /// machine lags behind the log and another node may lead.
+    /// Campaign deferred: this node let one election timeout pass without a campaign, because its
+    /// state machine is far behind the commit index. That gives a node that can serve clients at
+    /// once the chance to win.
     CampaignDeferred {
         /// The last applied index.
         applied: LogIndex,
@@ -55,23 +62,27 @@ pub enum Event {
         /// The reason.
         why: VoteRefusal,
     },
-    /// A candidate's log lacks an entry that a peer has [reported](crate::Origin::committed) as
-    /// committed. So this node has refused a vote that it would otherwise have given; or it is the
-    /// candidate itself, and does not go on although it has the votes. If a majority lacks the
-    /// entry, that majority runs on old copies of its disks.
+    /// This node has blocked an election, because the candidate's log lacks an entry that a peer
+    /// has [reported](crate::Origin::committed) as committed. If the candidate is another node,
+    /// this node has refused its vote. If the candidate is this node, it does not go on although it
+    /// has the votes.
+    ///
+    /// This guards against a majority of nodes that were started from old copies of their disks.
+    /// Raft's own rules would let them elect a leader without the committed entry.
     #[non_exhaustive]
     ElectionBlocked {
-        /// The peer that has the entry.
+        /// The peer that has reported the entry as committed.
         peer: NodeId,
         /// The entry.
         committed: LogPosition,
     },
-    /// This node refused the leader's entries because its log lacks the entry before them; it
-    /// hinted at where to look (§5.3).
+    /// This node refused an AppendEntries, because its log lacks the entry that precedes the new
+    /// entries (§5.3).
     AppendRefused {
         /// The entry that is missing here.
         prev: LogPosition,
-        /// Where the logs may begin to agree.
+        /// The hint in the refusal: the last entry of this node's log that may still match the
+        /// leader's log.
         hint: LogPosition,
     },
     /// The commit index rose (§5.3).
@@ -84,19 +95,19 @@ pub enum Event {
         /// The target.
         to: NodeId,
     },
-    /// The target did not take over [in time](crate::Node::transfer_leadership); this node goes on
-    /// leading.
+    /// The target of a leadership transfer did not take over [in
+    /// time](crate::Node::transfer_leadership), so this node goes on leading.
     TransferFailed {
         /// The target.
         to: NodeId,
     },
-    /// The leader makes a learner that has caught up a voter.
+    /// A learner has caught up, and the leader begins to make it a voter.
     Promoting {
         /// The learner.
         learner: NodeId,
     },
-    /// The log was compacted: it begins after this position, and a snapshot has the entries up to
-    /// it (§7).
+    /// The log was compacted: it begins after `base`, and a snapshot covers the entries up to
+    /// `base` (§7).
     Compacted {
         /// The last entry that is no longer in the log.
         base: LogPosition,
@@ -114,27 +125,29 @@ pub enum Event {
         /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// A peer came back with a repaired or a new disk, which may lack entries. So what it
-    /// acknowledged before no longer counts.
+    /// A peer has a new disk epoch: its disk was damaged or replaced, and may lack entries. So the
+    /// peer's earlier acknowledgements no longer count.
     DiskEpochChanged {
         /// The peer.
         peer: NodeId,
         /// The disk epoch that counts from now on.
         disk_epoch: DiskEpoch,
     },
-    /// A peer has lost entries that it had acknowledged, and does not know: its disk lost synced
-    /// data, or an operator restored an old copy of its directory. The leader sends them again.
-    /// Until the peer has them, entries that were committed with its help are on fewer disks than a
-    /// majority.
+    /// The leader has found that a peer lacks entries which the peer had acknowledged, although the
+    /// peer's disk epoch is unchanged. Either the peer's disk has silently lost synced data, or an
+    /// operator has restored an old copy of the peer's data directory.
+    ///
+    /// The leader sends the entries again. Until they arrive, some committed entries may be on
+    /// fewer disks than a majority.
     PeerLostEntries {
         /// The peer.
         peer: NodeId,
-        /// The index up to which it had acknowledged the log.
+        /// The index up to which the peer had acknowledged the log.
         acknowledged: LogIndex,
     },
     /// The membership in effect changed.
     MembershipChanged {
-        /// The index of the entry that brought it.
+        /// The index of the entry that holds the membership.
         index: LogIndex,
         /// The members.
         membership: Membership,
@@ -155,7 +168,7 @@ pub enum VoteRefusal {
     LogBehind {
         /// The candidate's last entry.
         candidate: LogPosition,
-        /// The position that its log must reach.
+        /// The candidate's last entry would have to be at least as up-to-date as this position.
         needed: LogPosition,
     },
     /// This node has already voted in this term (§5.2).
@@ -165,56 +178,67 @@ pub enum VoteRefusal {
     },
 }
 
-/// Why an input had no effect. Late, repeated and reordered messages are normal; the reasons marked
-/// *nonsense* never come from a node that runs this code, and are worth an alarm.
+/// Why an input had no effect.
+///
+/// Most reasons are normal, because messages can be late, repeated or reordered. A reason that is
+/// marked *Abnormal* never arises between correct nodes, and is worth an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Ignored {
-    /// A message for another group or another node, or from this node itself. Nonsense.
+    /// A message for another group or another node, or from this node itself. Abnormal.
     Misdirected,
-    /// A message of an earlier term; if it is a request, the sender gets an answer.
+    /// A message of an earlier term. If the message is a request, the node still answers it, so
+    /// that the sender learns the current term.
     StaleTerm,
-    /// A message of a term so far ahead that it must be corrupt. Nonsense.
+    /// A message of a term so far ahead that it must be corrupt. Abnormal.
     AbsurdTerm,
     /// A request for a vote while the leader is alive (thesis §4.2.3, §9.6).
     LeaderIsAlive,
-    /// A request for a vote, but this node may not vote. Either it [joined](crate::Config::joined)
-    /// and its log does not record its directory yet, or its log records another directory for its
-    /// number.
+    /// A request for a vote, but the log does not show that this node is the member with its node
+    /// id. There are two cases:
+    ///
+    /// - The log records another directory for this node's id.
+    /// - This node was started to [join](crate::Config::joined) the cluster, and the log does not
+    ///   record its directory yet.
     NotAdmitted,
-    /// A reply to a request that is no longer open.
+    /// A reply to a request for which this node no longer waits.
     StaleReply,
-    /// Entries that are not contiguous, fall in term, have a term above the sender's, or replace
-    /// entries that the same leader sent before. Nonsense.
+    /// Entries that no correct leader sends: their indexes have a gap, their terms fall or exceed
+    /// the sender's term, or they replace entries that the same leader sent before. Abnormal.
     Malformed,
-    /// A leader's entries, snapshot or read index that contradict committed entries. Nonsense,
-    /// unless disks were rolled back: see [`Node::contradicted_by`](crate::Node::contradicted_by).
+    /// A leader has sent entries, a snapshot or a read index that contradict this node's committed
+    /// entries. Abnormal: only disks that have lost synced data can cause it. See
+    /// [`Node::contradicted_by`](crate::Node::contradicted_by).
     ContradictsCommit,
-    /// AppendEntries of this term from a node that is not its leader. Nonsense.
+    /// AppendEntries of this term from a node that is not its leader. Abnormal.
     SecondLeader,
-    /// An acknowledgement of entries that the leader does not have. Nonsense.
+    /// An acknowledgement of entries that the leader does not have. Abnormal.
     BeyondLog,
-    /// A message that counts only from a member, from a node that is not one.
+    /// A message that only members may send, but the sender is not a member.
     NotAMember,
     /// A request for a leader, but this node does not lead.
     NotLeader,
     /// Backpressure: a request that this node refuses because too many others wait.
     Busy,
-    /// A receipt from before the node's last start, or for a write that it did not hand out.
+    /// A [`Receipt`](crate::Receipt), the confirmation of a disk write, for a write that this node
+    /// has not requested since its last start.
     ForeignReceipt,
-    /// An applied index below the last one reported, or above the last one handed out.
+    /// The state machine has reported an applied index that is below its previous report, or beyond
+    /// the entries that it was given.
     BadAppliedIndex,
-    /// Stale disk epoch: a message that the sender sent from a disk that it has since lost.
+    /// A message from an earlier disk epoch of its sender. The sender may since have lost what the
+    /// message acknowledges.
     StaleDiskEpoch,
-    /// A message or report about a snapshot or chunk that this node does not have, did not request,
+    /// An input about a snapshot, or a chunk of one, that this node does not have, did not request,
     /// or no longer needs.
     StaleSnapshot,
-    /// A snapshot that does not follow from this node's log, or is not newer than its last one.
+    /// A snapshot that does not match this node's log, or is not newer than the snapshot that the
+    /// node has already.
     BadSnapshot,
     /// A request to campaign (TimeoutNow) that this node cannot follow: it is not a voter, its disk
     /// hangs, or its state machine lags far behind the log.
     CannotLead,
-    /// A message from another directory than that of the member with the sender's number.
+    /// A message from a node that has a member's node id, but not that member's directory.
     OtherDirectory,
     /// A message from another cluster.
     OtherCluster,

@@ -1,14 +1,16 @@
 //! The members of a cluster, and which sets of them are a majority (§5.2, §6).
 //!
-//! A change of several voters at once goes through a *joint phase*. Its configuration has two
-//! *halves*, the old (*outgoing*) voters and the new ones, and every decision needs a majority of
-//! each half. The *target* of a configuration is what remains without the outgoing half. Learners
-//! never count.
+//! A change of several voters at once goes through a *joint phase*. The joint configuration has two
+//! *halves*: the old (*outgoing*) voters and the new voters. Every decision then needs a majority
+//! of each half. Learners never count. The *target* of a joint configuration is the configuration
+//! that follows it, without the outgoing half. Any other configuration is its own target.
 //!
-//! A node's number does not identify it: a node that comes back with an empty disk has the same
-//! number, but has lost its votes and its log. So each data directory has a random id, the node's
-//! *directory* for short. A membership can record (*name*) the directory of each member, and an id
-//! of the whole cluster.
+//! A node's *number*, its [`NodeId`], does not identify it: a node that comes back with an empty
+//! disk has the same number, but has lost its votes and its log. So each data directory has a
+//! random id, the node's *directory* for short.
+//!
+//! A membership can record the directory of each member, and an id of the whole cluster. These ids
+//! are its *names*, and to *name* an id is to record it.
 
 #[cfg(feature = "serde")]
 pub(crate) mod lossless;
@@ -25,12 +27,10 @@ use crate::types::{DirectoryId, NodeId};
 /// learner. A learner may be in `outgoing`: it votes until the joint phase ends, and is only a
 /// learner after it.
 ///
-/// It may also name the directories of the members, and the cluster ([`named`](Self::named)). With
-/// these names a node can distinguish a member from a new node under the same number, and one
-/// cluster from another.
+/// A membership may also have names, which [`named`](Self::named) adds.
 ///
-/// The lists are behind one pointer, and clones share them. This also keeps the type of a log entry
-/// small, which matters because few entries hold a membership.
+/// The lists are behind one pointer, and clones share them. That also keeps every log entry small,
+/// although only few entries hold a membership.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Membership {
     lists: Arc<Lists>,
@@ -77,9 +77,11 @@ impl Membership {
         Self::from_parts(voters, [], [])
     }
 
-    /// A cluster from its three lists: the voters, the voters of the configuration that a joint
-    /// phase is leaving (empty outside of one, §6), and the learners (thesis §4.2.1). A decoder
-    /// must also restore the directories and the cluster, with [`named`](Self::named).
+    /// A cluster from its three lists: the voters, the outgoing voters of a joint phase (§6), and
+    /// the learners (thesis §4.2.1). Outside of a joint phase, `outgoing` is empty.
+    ///
+    /// The result has no names. Code that decodes a stored membership must add them with
+    /// [`named`](Self::named).
     ///
     /// # Errors
     /// If there are no voters, or a voter is also a learner.
@@ -105,26 +107,27 @@ impl Membership {
         Ok(lists.into())
     }
 
-    /// The voters, in order; in a joint phase those of the new configuration.
+    /// The voters, sorted. In a joint phase, only the new voters.
     #[must_use]
     pub fn voters(&self) -> &[NodeId] {
         &self.lists.voters
     }
 
-    /// In a joint phase the voters of the configuration being left, in order; else empty.
+    /// The old voters of a joint phase, sorted. Empty outside of a joint phase.
     #[must_use]
     pub fn outgoing(&self) -> &[NodeId] {
         &self.lists.outgoing
     }
 
-    /// The learners, which receive the log and never count, in order. One that is still in
-    /// [`outgoing`](Self::outgoing) counts there until the joint phase ends.
+    /// The learners, sorted. They receive the log, but count in no majority. The exception is a
+    /// voter that is being demoted: it is also in [`outgoing`](Self::outgoing), and counts there
+    /// until the joint phase ends.
     #[must_use]
     pub fn learners(&self) -> &[NodeId] {
         &self.lists.learners
     }
 
-    /// All members, each once, in order.
+    /// All members, sorted and without repeats.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let mut all: Vec<NodeId> = Vec::new();
         all.extend(
@@ -135,14 +138,14 @@ impl Membership {
         all.into_iter()
     }
 
-    /// Whether this node's vote counts, in either half of a joint phase.
+    /// Whether the vote of `id` counts, in either half of a joint phase.
     #[must_use]
     pub fn is_voter(&self, id: NodeId) -> bool {
         self.lists.voters.binary_search(&id).is_ok()
             || self.lists.outgoing.binary_search(&id).is_ok()
     }
 
-    /// Whether this node belongs to the cluster in any role.
+    /// Whether `id` belongs to the cluster in any role.
     #[must_use]
     pub fn contains(&self, id: NodeId) -> bool {
         self.is_voter(id) || self.lists.learners.binary_search(&id).is_ok()
@@ -158,14 +161,16 @@ impl Membership {
         Some(directory)
     }
 
-    /// The id of the cluster, if one is recorded: the directory of the leader that recorded it.
+    /// The id of the cluster, if it is named. It has the type of a directory because the leader
+    /// that first names the cluster uses its own directory as the id.
     #[must_use]
     pub fn cluster(&self) -> Option<DirectoryId> {
         self.lists.cluster
     }
 
-    /// The same members, with the id of the cluster and these directories recorded. An id that is
-    /// recorded already is never replaced. Directories of nodes that are not members are ignored.
+    /// A copy of this membership that also names `cluster` and `directories`. A name that the
+    /// membership has already is never replaced. Directories of nodes that are not members are
+    /// ignored.
     #[must_use]
     pub fn named(
         &self,
@@ -181,6 +186,7 @@ impl Membership {
                 lists.directories.push((id, directory));
             }
         }
+        // `directories` may be unsorted, and may list a member twice.
         lists.directories.sort_unstable();
         lists.directories.dedup_by_key(|(id, _)| *id);
         lists.into()
@@ -198,12 +204,13 @@ impl Membership {
         self.carry_names_to(self.target_lists())
     }
 
-    /// A membership of `lists`, with the cluster id and the directories that `self` records.
+    /// Makes a membership of `lists`, and gives it the names of `self`: the cluster id, and the
+    /// directories of the nodes that are still members.
     fn carry_names_to(&self, lists: Lists) -> Self {
         Self::from(lists).named(self.lists.cluster, self.lists.directories.iter().copied())
     }
 
-    /// The lists of the target, without directories and cluster id.
+    /// The lists of the [target](Self::target), without names.
     fn target_lists(&self) -> Lists {
         let Lists { voters, outgoing: _, learners, .. } = &*self.lists;
         Lists { voters: voters.clone(), learners: learners.clone(), ..Lists::default() }
@@ -239,14 +246,15 @@ impl Membership {
         Ok(self.carry_names_to((*rest.lists).clone()))
     }
 
-    /// The next configuration to append on the way from this one to `target`. Neither of the two
-    /// may be joint.
+    /// The next configuration to append on the way from `self` to the requested members, `target`.
+    /// Neither `self` nor `target` may be joint.
     ///
     /// If at most one voter joins or leaves, the result is `target` itself, because then every old
     /// majority overlaps every new one (thesis §4.1). Otherwise it is the joint configuration (§6).
     ///
-    /// If both name a directory for a member, the one in `self` stays. A node with another
-    /// directory is another member, and can take the number only after the first has left.
+    /// The result has the names of both memberships. If they name different directories for a
+    /// member, the directory in `self` stays: a node with another directory is another member, and
+    /// can take the number only after the present member has left.
     #[doc(alias = "joint consensus")]
     #[must_use]
     pub fn toward(&self, target: &Self) -> Self {
@@ -269,13 +277,15 @@ impl Membership {
     #[must_use]
     pub fn is_quorum(&self, has: impl Fn(NodeId) -> bool) -> bool {
         let majority = |half: &[NodeId]| {
+            // Outside of a joint phase the outgoing half is empty, and must not stand in the way.
             half.is_empty() || half.iter().filter(|&&id| has(id)).count() > half.len() / 2
         };
         majority(&self.lists.voters) && majority(&self.lists.outgoing)
     }
 
-    /// The greatest value that a majority has reached, in both halves of a joint phase: each node
-    /// counts with `value(node)`. Used for the commit index (§5.3), read rounds and lease times.
+    /// The greatest value that a majority has reached, in both halves of a joint phase. `value`
+    /// gives the value of each node. For example, with each node's match index, the result is the
+    /// greatest index that a majority has stored (§5.3).
     ///
     /// Allocates nothing for up to [`SMALL_CLUSTER`] voters.
     #[must_use]
@@ -313,9 +323,11 @@ pub const SMALL_CLUSTER: usize = 7;
 
 /// The greatest value that more than half of `half` have reached. `half` is not empty.
 fn majority_value<T: Ord + Copy>(half: &[NodeId], value: &impl Fn(NodeId) -> T) -> T {
-    // In descending order, n/2 + 1 nodes reach the element at n/2: a majority for even n, too.
+    // Sort the values in descending order. Then the nodes at the positions 0 to n/2 have all
+    // reached the value at n/2. These are n/2 + 1 nodes, the smallest majority.
     let middle = half.len() / 2;
     if half.len() <= SMALL_CLUSTER {
+        // `T` has no default, so the first node's value fills the array to begin with.
         let mut values = [value(half[0]); SMALL_CLUSTER];
         for (slot, &id) in values.iter_mut().zip(half) {
             *slot = value(id);

@@ -1,12 +1,16 @@
 //! The messages between nodes: Figure 2 of the paper, pre-votes (thesis §9.6), read-index requests
 //! (thesis §6.4), snapshots (§7) and leadership transfer (thesis §3.10).
 //!
-//! Every message travels in an [`Envelope`], whose `term` is always the sender's current and
-//! *durable* term. A pre-vote, too, carries that term, and asks about the one after it.
+//! Every message travels in an [`Envelope`], whose `term` is the sender's current term. A node
+//! sends a term only once it is on the node's disk. A pre-vote carries the current term too,
+//! although it asks about the next term.
 //!
-//! Messages may be late or repeated, so an answer says what it answers. Votes and read indexes echo
-//! a [`RequestId`]. Answers to AppendEntries echo a [`Round`]: the number of a broadcast of
-//! heartbeats, by which a leader confirms that a majority still follows it.
+//! Messages may be late or repeated, so every answer says which request it answers:
+//!
+//! - An answer to a request for a vote or for a read index repeats the request's [`RequestId`].
+//! - An answer to AppendEntries repeats a [`Round`]. A *round* is a numbered broadcast of
+//!   heartbeats. When a majority has answered a round, the leader knows that it still led when the
+//!   round began.
 
 use core::fmt;
 
@@ -28,8 +32,8 @@ pub struct Envelope {
     pub to: NodeId,
     /// The sender's term, durable at the sender.
     pub term: Term,
-    /// The sender's disk epoch, which rises when it finds that its disk has lost entries. What the
-    /// sender acknowledged in an earlier epoch does not count.
+    /// The sender's *disk epoch*: a counter that the sender raises when it finds that its disk may
+    /// have lost entries. The sender's acknowledgements from an earlier epoch do not count.
     #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
     pub disk_epoch: DiskEpoch,
     /// The message.
@@ -44,7 +48,7 @@ pub enum Message {
     /// A candidate requests a vote (§5.2), or asks whether it would get one in the next term
     /// (thesis §9.6).
     RequestVote {
-        /// The sender's campaign.
+        /// The campaign to which the request belongs.
         ballot: Ballot,
         /// The candidate's last entry, for the up-to-date rule of §5.4.1.
         last: LogPosition,
@@ -69,9 +73,12 @@ pub enum Message {
     },
     /// The answer to [`Message::AppendEntries`].
     AppendEntriesReply {
-        /// The latest round seen from this leader, or 0 in the answer to a request of an earlier
-        /// term. The sender of that request may lead the current term too, and rounds begin at 1 in
-        /// every term. So it would take an echo of the old round for a confirmation of a new one.
+        /// The latest round that the follower has seen from this leader.
+        ///
+        /// The answer to a request of an earlier term has round 0, which confirms nothing.
+        /// Repeating that request's round would be unsafe: the same node may lead the current term
+        /// too, and rounds begin at 1 in every term. That leader would mistake the old round for a
+        /// round of its current term.
         round: Round,
         /// Whether the logs match.
         outcome: AppendOutcome,
@@ -87,22 +94,24 @@ pub enum Message {
     ReadIndexReply {
         /// The request id.
         ticket: RequestId,
-        /// The index that a read must wait for, confirmed after the request arrived; `None` if the
-        /// leader refuses the request, or stopped leading before it could answer.
+        /// The index that the state machine must have applied before it serves the read. `None` if
+        /// the leader refuses the request, or stopped leading before it could answer.
         index: Option<LogIndex>,
     },
-    /// The leader names a snapshot to fetch, because the follower's log ends before the leader's
-    /// begins (§7). It repeats this until the follower's log has passed the snapshot.
+    /// The leader tells a follower to fetch a snapshot, because the follower's log ends before the
+    /// leader's log begins (§7). Unlike in the paper, this message carries no data: the follower
+    /// asks for each chunk with [`Message::SnapshotRequest`]. The leader repeats this message until
+    /// the follower has caught up with the snapshot.
     InstallSnapshot {
         /// The snapshot to fetch.
         snapshot: Snapshot,
     },
-    /// A node requests a chunk of a snapshot, from any node that holds it: the receiver sets the
-    /// pace.
+    /// A node requests a chunk of a snapshot from any node that holds the snapshot. So the
+    /// downloading node sets the pace.
     SnapshotRequest {
         /// The snapshot.
         snapshot: SnapshotId,
-        /// Where the chunk begins: the sender of the request has this many bytes.
+        /// Where the chunk begins. The requesting node already has the bytes before this offset.
         offset: u64,
     },
     /// The answer to [`Message::SnapshotRequest`].
@@ -119,13 +128,14 @@ pub enum Message {
     TimeoutNow,
 }
 
-/// The id of a request, unique over all boots of the requesting node. So the node never takes the
-/// reply to an earlier request, even one from before a restart, for the reply to this one.
+/// The id of a request. A node never uses an id twice, not even after a restart. So it cannot
+/// mistake the reply to an earlier request for the reply to this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename = "QuestionId"))]
 pub struct RequestId {
-    /// Identifies one boot of the node. It is the node's random seed, which is new at every start.
+    /// Identifies the node's *boot*, the time from one start to the next stop. It is a random
+    /// number that is new at every start.
     #[cfg_attr(feature = "serde", serde(rename = "life"))]
     pub boot_id: u64,
     /// The sequence number of the request within that boot, from 1.
@@ -164,8 +174,8 @@ impl BallotKind {
     }
 }
 
-/// The number of a leadership confirmation (thesis §6.4), counted by each leader from 1 within its
-/// term.
+/// The number of a round of heartbeats, by which a leader confirms its leadership (thesis §6.4). A
+/// leader counts from 1 in each term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Round(pub u64);
@@ -188,15 +198,18 @@ pub enum AppendOutcome {
         /// The logs agree up to here **and** the follower has the entries on disk. Only this
         /// promise counts towards a commit.
         durable: LogIndex,
-        /// The logs agree up to here, durable or not: a hint for flow control, which never counts.
+        /// The logs agree up to here, but the entries may not be on disk yet. The leader uses this
+        /// index only for flow control, never for a commit.
         received: LogIndex,
     },
     /// The follower does not have the entry `prev` of the request.
     Refused {
-        /// The index of that entry, which distinguishes a late refusal from a fresh one.
+        /// The index of the missing entry. By this index the leader recognizes a late refusal of an
+        /// earlier request.
         prev: LogIndex,
-        /// The follower's last entry at or before `prev` whose term is not above that of `prev`:
-        /// the entries after it cannot match (§5.3, the optimisation at its end).
+        /// Where the leader should try next: the follower's last entry whose index and term are
+        /// both at most those of the missing entry. No later entry of the follower can match the
+        /// leader's log (the optimisation at the end of §5.3).
         hint: LogPosition,
     },
 }
@@ -209,7 +222,8 @@ impl fmt::Display for Envelope {
 }
 
 impl fmt::Display for RequestId {
-    /// Omits the boot id: a transcript of messages covers one boot, or marks where another begins.
+    /// Omits the boot id. This text is for traces of messages, which show the restarts of a node
+    /// separately.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.number)
     }

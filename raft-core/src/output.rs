@@ -10,8 +10,8 @@ use crate::snapshot::{ChunkOrder, Incoming, LogBase, Snapshot};
 use crate::types::{LogIndex, LogPosition};
 use crate::write::Write;
 
-/// Moves items to the end of a buffer of the [`Output`]. Most polls have no items, and the check
-/// saves the call of `memcpy` that `append` would make even then.
+/// Moves `items` to the end of `to`, a buffer of the [`Output`]. Usually `items` is empty, and
+/// `append` would call `memcpy` even then. The check saves that call.
 #[inline]
 pub(crate) fn drain_into<T>(items: &mut Vec<T>, to: &mut Vec<T>) {
     if !items.is_empty() {
@@ -19,46 +19,55 @@ pub(crate) fn drain_into<T>(items: &mut Vec<T>, to: &mut Vec<T>) {
     }
 }
 
-/// All work for the caller, filled by [`Node::poll`](crate::Node::poll). Keep one and reuse it: its
-/// buffers keep their capacity. Take each field (destructure without `..`, so that you do not miss
-/// a new one).
+/// All work that a node has for its caller. [`Node::poll`](crate::Node::poll) fills it.
 ///
-/// The fields are independent: the messages may leave before the write is on disk, the entries may
-/// be applied before the messages leave.
+/// Reuse one `Output` for all polls, so that its buffers keep their capacity. After each poll, take
+/// the work out of every field. Destructure the struct without `..`, so that the compiler reports a
+/// field that a later release adds.
+///
+/// Unless a field says otherwise, the caller may handle the fields in any order. For example, it
+/// may send the messages before the write is on disk.
 #[derive(Debug, Default)]
 pub struct Output {
-    /// The write to make durable; hand back its [`Receipt`](crate::Receipt). A poll adds at most
-    /// one; many may be in flight, and they must reach the disk in order.
+    /// The write to make durable. Pass its [`Receipt`](crate::Receipt) to the node afterwards. The
+    /// caller may poll again before that, so many writes may be in flight. They must reach the disk
+    /// in the order of the polls.
     pub write: Option<Write>,
     /// Messages to send now. The network may lose, repeat and reorder them, which costs time but
     /// is safe.
     pub messages: Vec<Envelope>,
-    /// The snapshot that must replace the state machine's state before `committed` is applied. The
-    /// [`Write`](crate::Write::snapshot) with it is durable, so a state machine that keeps its
-    /// state on disk is never ahead of an empty log. Report
-    /// [`Input::Applied`](crate::Input::Applied) when done.
+    /// A snapshot from a peer. Replace the state machine's state with it before applying
+    /// `committed`, and then report [`Input::Applied`](crate::Input::Applied).
+    ///
+    /// The snapshot appears here only after the [`Write`](crate::Write::snapshot) that stores it is
+    /// durable. So a crash cannot leave a state machine that has the snapshot on its own disk
+    /// beside a log that lacks it.
     pub restore: Option<Snapshot>,
-    /// Committed entries to apply, in order, each at most once between two starts of the node. They
-    /// have no gap, except where `restore` fills it. Report
-    /// [`Input::Applied`](crate::Input::Applied) when done.
+    /// Committed entries to apply, in order. Report [`Input::Applied`](crate::Input::Applied) when
+    /// done. They continue the entries of the previous poll, or the snapshot in `restore`. An entry
+    /// is repeated only after a restart of the node.
     pub committed: Committed,
-    /// Reads whose index is known, or that failed.
+    /// The outcomes of reads that this node accepted.
     pub reads: Vec<ReadOutcome>,
     /// The outcomes of proposals that this node accepted.
     pub proposals: Vec<ProposalOutcome>,
     /// The outcomes of membership changes that this node accepted.
     pub changes: Vec<ChangeOutcome>,
-    /// A snapshot is due: the log has grown enough since the last one, as
-    /// [`Config::snapshot_after_bytes`](crate::Config) says. A caller that cannot take one may
-    /// ignore this; it is set again after as many bytes more.
+    /// Asks the caller to take a snapshot of the state machine, because the log has grown by
+    /// [`Config::snapshot_after_bytes`](crate::Config) or more. The caller may ignore this. The
+    /// node asks again when the log has grown by the same amount again.
     pub snapshot_due: bool,
-    /// Chunks of stored snapshots to read for peers; answer each with
-    /// [`Input::ChunkRead`](crate::Input::ChunkRead). At most one per peer is open.
+    /// Chunks of stored snapshots that peers need. Read each chunk from the storage, and pass it to
+    /// the node as [`Input::ChunkRead`](crate::Input::ChunkRead). The node waits for at most one
+    /// chunk per peer at a time.
     pub chunks: Vec<ChunkOrder>,
-    /// Storage steps for a snapshot that this node receives, in order.
+    /// What the storage must do, in this order, for a snapshot that this node is downloading from a
+    /// peer.
     pub incoming: Vec<Incoming>,
-    /// The new base of the log, the point after which it begins. The storage may drop the entries
-    /// up to it at any time, and must keep the base for [`Restored::base`](crate::Restored).
+    /// Set when the node has compacted its log. The value is the new *base*: the last entry that is
+    /// no longer in the log. The storage may drop the entries up to the base at any time. It must
+    /// keep the base itself, because the next start needs it as
+    /// [`Restored::base`](crate::Restored).
     pub compacted: Option<LogBase>,
     /// Events for logs, metrics and checkers.
     pub events: Vec<Event>,
@@ -100,22 +109,21 @@ impl Output {
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Consistency {
-    /// The read sees every write that was acknowledged before it began: a majority confirms the
-    /// leader first (thesis §6.4).
+    /// The read sees every write that was acknowledged before the read began. For that, a majority
+    /// first confirms that the leader still leads (thesis §6.4).
     #[default]
     Linearizable,
-    /// As [`Consistency::Linearizable`], but a leader whose lease holds answers at once. This
-    /// relies on clocks that drift apart by no more than
-    /// [`Config::lease_clock_drift_ppm`](crate::Config) (thesis §6.4.1). Without a lease, a
-    /// majority confirms the leader.
+    /// As [`Consistency::Linearizable`], but a leader that holds a lease answers without asking a
+    /// majority (thesis §6.4.1). This is safe only if the clocks drift apart by no more than
+    /// [`Config::lease_clock_drift_ppm`](crate::Config).
     Lease,
-    /// The read sees at least the entries up to this index, such as that of the reader's own last
-    /// write, on any node. It waits until this node knows that index to be committed, for at most
-    /// an election timeout.
+    /// The read sees at least the entries up to this index, for example the index of the reader's
+    /// own last write. Any node can serve it. The read waits until the node knows that the index is
+    /// committed, and fails if that takes more than an election timeout.
     AtLeast(LogIndex),
 }
 
-/// The number of a read that a node accepted, in the order of the calls, from 1.
+/// Identifies a read. A node numbers the reads that it accepts, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
@@ -124,28 +132,28 @@ pub struct ReadId(pub u64);
 pub struct ReadOutcome {
     /// The read.
     pub id: ReadId,
-    /// The index that the state machine must have applied before it is read, or why the read
-    /// failed. After an error the read may be retried at once; it has no effects.
+    /// The read index: the caller serves the read once the state machine has applied this index. A
+    /// read that has failed may be retried at once.
     pub index: Result<LogIndex, ReadRefused>,
 }
 
-/// The positions of one proposal's commands in the log, which are contiguous.
+/// Where the leader has appended the commands of one proposal. They follow each other in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proposed {
     /// The position of the first command.
     pub first: LogPosition,
-    /// The position of the last one, of the same term.
+    /// The position of the last command, in the same term.
     pub last: LogPosition,
 }
 
-/// The outcome of a run of proposed entries of one term.
+/// The outcome of the proposed entries from `first` to `last`, which all have the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProposalOutcome {
-    /// The first of them.
+    /// The position of the first entry.
     pub first: LogPosition,
-    /// The last of them.
+    /// The position of the last entry.
     pub last: LogPosition,
-    /// Their outcome.
+    /// What has become of these entries.
     pub fate: Fate,
 }
 
@@ -153,9 +161,9 @@ pub struct ProposalOutcome {
 #[doc(alias = "outcome")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fate {
-    /// The entries are committed for ever; they come, or came, in [`Output::committed`].
+    /// The entries are committed. They are in [`Output::committed`] of this poll or of another one.
     Committed,
-    /// Other entries were committed instead: no node ever applies these.
+    /// Other entries were committed in their place, so no node ever applies the proposed entries.
     Superseded,
     /// This node cannot tell, for example because a snapshot replaced that part of its log. The
     /// entries may be committed, so a retry may apply a command twice.
@@ -167,8 +175,12 @@ pub enum Fate {
 pub struct ChangeOutcome {
     /// The position that [`Node::change_membership`](crate::Node::change_membership) returned.
     pub change: LogPosition,
-    /// Outcome of the change. Committed: the target is in effect and committed, and any joint phase
-    /// is over. Superseded: the change never has an effect. Unknown: this node cannot tell.
+    /// What has become of the change:
+    ///
+    /// - [`Fate::Committed`]: the requested members are in effect and committed. If the change
+    ///   needed joint consensus, the joint phase is over.
+    /// - [`Fate::Superseded`]: the change was lost, and will never be committed.
+    /// - [`Fate::Unknown`]: this node cannot tell.
     pub fate: Fate,
 }
 

@@ -27,7 +27,8 @@ pub enum ProposeRefusal {
     },
     /// Backpressure: too many entries are waiting to be committed.
     Busy {
-        /// How many bytes the proposal is over [`Config::uncommitted_bytes_max`](crate::Config).
+        /// By how many bytes the uncommitted entries would exceed
+        /// [`Config::uncommitted_bytes_max`](crate::Config) with this proposal.
         bytes_over: u64,
     },
     /// A leadership transfer is in progress (thesis §3.10).
@@ -80,7 +81,8 @@ pub enum ReadRefused {
     LeadershipLost,
     /// Backpressure: [`Config::waiting_reads_max`](crate::Config) reads wait already.
     Busy,
-    /// The requested index is not known to be committed here after an election timeout.
+    /// The read asked to see [at least](crate::Consistency::AtLeast) a certain index, and after an
+    /// election timeout this node still does not know that index to be committed.
     NotReached {
         /// The commit index of this node.
         commit: LogIndex,
@@ -122,22 +124,30 @@ pub enum ChangeRefusal {
         /// The index of the configuration in effect.
         index: LogIndex,
     },
-    /// No entry of this leader's term is committed yet, so it cannot know whether an earlier
-    /// leader's change may still be committed (Ongaro, 2015). This lasts only a moment.
+    /// The leader has not committed an entry of its own term yet. Until then, a change that an
+    /// earlier leader has begun may still be committed, and could conflict with this change
+    /// (Ongaro, 2015). This lasts only a moment.
     NoCommitInTermYet,
-    /// The configuration in effect is not the one that the change was made for.
+    /// The request names the index of the configuration that it wants to change, but another
+    /// configuration is in effect by now.
     Stale {
         /// The index of the configuration in effect.
         actual: LogIndex,
     },
-    /// The requested configuration is a joint one. The leader derives those itself when needed.
+    /// The requested configuration is a joint configuration. Request the final members instead: the
+    /// leader adds a joint phase by itself if the change needs one.
     JointTarget,
     /// The requested configuration is in effect already.
     NoChange,
-    /// No majority of the new voters is ready, so after the change nothing could be committed until
-    /// one is. A voter is *ready* if it answers the leader, has the configuration in effect, needs
-    /// no snapshot, and lacks at most [`Config::inflight_bytes_max`](crate::Config) of the
-    /// committed log. Add the new nodes as learners first, and let them catch up.
+    /// Too few of the new voters are *ready* to form a majority, so after the change the cluster
+    /// could commit nothing. Add the new nodes as learners first, and let them catch up.
+    ///
+    /// A voter is ready if all of this holds:
+    ///
+    /// - It answers the leader.
+    /// - Its log has the configuration that is in effect.
+    /// - It needs no snapshot.
+    /// - It lacks at most [`Config::inflight_bytes_max`](crate::Config) bytes of the committed log.
     WouldLoseQuorum {
         /// How many of the new voters are ready.
         ready: usize,
@@ -186,7 +196,7 @@ pub enum TransferRefusal {
         /// The leader of the current term, if known.
         hint: Option<NodeId>,
     },
-    /// A transfer to this node is already in progress.
+    /// Another transfer is already in progress.
     InFlight {
         /// The target.
         to: NodeId,
@@ -195,8 +205,8 @@ pub enum TransferRefusal {
     AlreadyLeads,
     /// The target is not a voter.
     NotAVoter,
-    /// The target has not answered for an election timeout. If the request names no target, no
-    /// other voter has.
+    /// The target has not answered the leader for an election timeout. If the request names no
+    /// target, none of the other voters has answered.
     NotAlive,
     /// The target is still *loading*: its state machine is far behind the commit index, so as a
     /// leader it would keep every client waiting. If the request names no target, all voters that
@@ -204,7 +214,7 @@ pub enum TransferRefusal {
     Loading {
         /// The target or, if the request names none, the voter that has most of the log.
         to: NodeId,
-        /// The index up to which it has applied the log.
+        /// The index up to which the node `to` has applied the log.
         applied: LogIndex,
         /// The commit index.
         commit: LogIndex,

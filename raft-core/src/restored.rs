@@ -16,25 +16,28 @@ use crate::write::HardState;
 pub struct Restored {
     /// The *vote record*: the term and the vote that were stored last, or the default if none were.
     pub hard_state: HardState,
-    /// The disk epoch of the node, which the storage raises when it finds that entries are lost.
+    /// The *disk epoch*: a counter that the storage raises when it finds that it may have lost
+    /// entries. Peers then stop counting the node's earlier acknowledgements.
     #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
     pub disk_epoch: DiskEpoch,
-    /// The base of the log: the place just before `entries`, and the members as of there.
+    /// The *base* of the log: the position just before `entries`, and the members as of that
+    /// position.
     ///
-    /// For a new cluster it has the initial members, the same on every node. For a node that joins
-    /// later it has the members that the operator named, without the node itself.
+    /// In a new cluster, these members are the initial members, the same on every node. On a node
+    /// that joins later, they are the existing members as the operator has listed them, without the
+    /// new node.
     pub base: LogBase,
-    /// The log after `base`: contiguous, terms that never fall.
+    /// The log after `base`. The indexes have no gap, and the terms never fall.
     pub entries: Vec<Entry>,
-    /// The newest snapshot, from which the state machine was restored. Its position is in the log,
-    /// or is the base. A log that has been compacted needs one.
+    /// The newest snapshot, from which the state machine was restored. It must end at `base` or at
+    /// one of `entries`. A log that has been compacted needs a snapshot.
     pub snapshot: Option<Snapshot>,
-    /// If the repair of a damaged disk has dropped entries, the last entry that the node may have
-    /// acknowledged before. Otherwise it is the default.
+    /// If the storage has had to drop damaged entries, the last entry that the node may have
+    /// acknowledged before the damage. [`LogPosition::ZERO`] if nothing was lost.
     ///
-    /// The lost entries may have counted towards a commit. So until its log is as up-to-date as
-    /// this position, the node is *degraded*: it does not campaign, and votes only for candidates
-    /// whose logs are that up-to-date.
+    /// The lost entries may have counted towards a commit, so the node must not help to elect a
+    /// leader that lacks them. Until its log is as up-to-date as this position again, the node does
+    /// not campaign, and votes only for candidates whose logs are at least that up-to-date.
     pub lost: LogPosition,
 }
 
@@ -58,8 +61,8 @@ impl Restored {
         self.entries.is_empty() && self.snapshot.is_none() && self.lost == LogPosition::ZERO
     }
 
-    /// All configurations in the log, with their indexes, that of the base first, for
-    /// [`Admission::register`](crate::transport::Admission::register).
+    /// All memberships in the log, each with the index of its entry. The membership of the base
+    /// comes first. [`Admission::register`](crate::transport::Admission::register) takes this list.
     #[must_use]
     pub fn configurations(&self) -> Vec<(LogIndex, Membership)> {
         let base = (self.base.membership_index, self.base.membership.clone());
@@ -74,6 +77,7 @@ impl Restored {
     pub(crate) fn validate(&self) -> Result<(), StartError> {
         let mut last = self.base.position;
         for entry in &self.entries {
+            // `next` saturates, so it would accept the greatest index twice in a row.
             if entry.index.0 != last.index.0.wrapping_add(1) {
                 return Err(StartError::Gap { expected: last.index.next(), found: entry.index });
             }
@@ -108,14 +112,17 @@ impl Restored {
     }
 }
 
-/// A commit index in the form in which a node may store it, and pass it to
-/// [`Node::restore_commit`](crate::Node::restore_commit) after a restart. Storing it is optional,
-/// and nothing has to wait for it.
+/// A commit index that a node's caller may store, and pass to
+/// [`Node::restore_commit`](crate::Node::restore_commit) after a restart. The node can then apply
+/// the entries up to that index without waiting for a leader. Storing it is optional, and nothing
+/// has to wait until it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DurableCommit {
     /// A committed entry that is durable in the node's own log.
     pub position: LogPosition,
-    /// The node's durable term. Leaders from this term on have the entry; earlier ones may lack it.
+    /// The node's term when it knew the entry to be committed. Every leader from this term on has
+    /// the entry, but an earlier leader may lack it. So a node that restarts in an earlier term
+    /// ignores this commit index.
     pub term: Term,
 }
 
@@ -134,11 +141,11 @@ pub enum StartError {
     },
     /// The entry at this position has a lower term than the one before it.
     TermFalls(LogPosition),
-    /// The log ends at this index, which no log reaches.
+    /// The log ends at this index, which is so great that it must be corrupt.
     AbsurdIndex(LogIndex),
-    /// The vote record has this term, which no cluster reaches by elections.
+    /// The vote record has this term, which is so great that it must be corrupt.
     AbsurdTerm(Term),
-    /// The log has an entry of a term that the vote record has not seen yet.
+    /// The last entry of the log has a later term than the vote record.
     TermAheadOfVote {
         /// The last entry.
         last: LogPosition,

@@ -59,22 +59,24 @@ pub struct Status {
     pub commit: LogIndex,
     /// The greatest index that its state machine has reported as applied.
     pub applied: LogIndex,
-    /// Whether its state machine has caught up with the commit index. A busy node always lags a
-    /// little, so it may lack as many entries as may be in flight to a peer.
+    /// Whether the node's state machine has caught up with the commit index. A busy node always
+    /// lags a little, so a small lag still counts as caught up: up to
+    /// [`Config::inflight_bytes_max`](crate::Config) bytes of entries.
     ///
-    /// This is false while the node restores a snapshot, or applies a long log. It then lets other
-    /// nodes lead if it can.
+    /// This is false while the node restores a snapshot, or applies a long log. Such a node would
+    /// keep clients waiting, so it prefers that another node leads.
     pub loaded: bool,
-    /// The last entry that is no longer in the log (§7).
+    /// The last entry that compaction has removed from the log (§7).
     pub base: LogPosition,
     /// The newest snapshot.
     pub snapshot: Option<SnapshotId>,
     /// The members of the cluster, as of its last entry.
     pub membership: Membership,
-    /// The index of the entry that brought these members. A request for a change can name it, to be
-    /// refused if the members have changed since.
+    /// The index of the entry that holds `membership`. A request for a membership change can
+    /// include this index. The leader then refuses the request if the members have changed in the
+    /// meantime.
     pub membership_index: LogIndex,
-    /// The target of this leader's transfer, if one is in progress.
+    /// The node to which this leader is transferring its leadership, if any.
     pub transferring_to: Option<NodeId>,
     /// The other members, as a leader knows them; empty unless this node leads.
     pub peers: Vec<PeerStatus>,
@@ -93,8 +95,8 @@ pub struct PeerStatus {
     pub next_index: LogIndex,
     /// Whether it answered within the last election timeout, or two round trips if that is longer.
     pub recently_active: bool,
-    /// The index that it has applied, if its state machine is known to lag too far behind to count
-    /// as [loaded](Status::loaded).
+    /// Set only while the leader knows that the peer is not [loaded](Status::loaded). The value is
+    /// the index up to which the peer has applied the log.
     pub loading: Option<LogIndex>,
     /// How the leader sends to it.
     #[cfg_attr(feature = "serde", serde(rename = "pace"))]
@@ -102,8 +104,8 @@ pub struct PeerStatus {
 }
 
 impl PeerStatus {
-    /// A member that has not answered yet. Nodes create these themselves; this is for tests of code
-    /// that reads them.
+    /// The status of a member that has not answered yet. This constructor is for tests of code that
+    /// reads a status.
     #[must_use]
     pub const fn new(id: NodeId) -> Self {
         Self {
@@ -127,7 +129,7 @@ pub enum ReplicationState {
     Replicate,
     /// The peer fetches a snapshot, because its log ends before the leader's begins.
     Snapshot {
-        /// How many bytes of it the peer was last known to hold.
+        /// How many bytes of the snapshot the peer has, as far as the leader knows.
         held: u64,
     },
 }

@@ -1,11 +1,12 @@
-//! The writes of a node: a [`Write`] goes out, and its [`Receipt`] comes back once it is durable.
+//! The writes of a node. The node does no I/O itself: it *hands out* a [`Write`] to its caller, and
+//! the caller returns a [`Receipt`] once the write is durable.
 //!
-//! Raft requires a vote or an entry to be durable before a node tells others that it has it. So the
-//! node holds back such promises until it has the receipt.
+//! Raft requires a vote or an entry to be durable before a node tells its peers about it. So the
+//! node holds back its votes and acknowledgements until it has the receipt.
 //!
-//! A receipt can only be made by consuming its write. It carries the write's number and the id of
-//! the node's *boot*, one run from start to stop. So it cannot be forged, used twice or carried
-//! over a restart.
+//! A receipt can only be made by consuming its write, so it cannot be forged or used twice. The
+//! receipt also names the node's *boot*, the time from one start to the next stop. So a receipt
+//! from before a restart does not count after it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,8 +16,8 @@ use crate::entry::Entry;
 use crate::snapshot::Snapshot;
 use crate::types::{GroupId, LogIndex, NodeId, Term};
 
-/// The vote record of a node, which must survive a crash (Figure 2, persistent state). Term and
-/// vote are one record, because one of two records could be lost without the other.
+/// The term and the vote of a node, which must survive a crash (Figure 2, persistent state). They
+/// are stored as one record, so that a crash cannot keep the one and lose the other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HardState {
@@ -26,23 +27,27 @@ pub struct HardState {
     pub voted_for: Option<NodeId>,
 }
 
-/// The end of the log once a write is durable, and the term in which the node handed the write out.
+/// Where the log ends once a write is durable.
 ///
-/// An index alone is not enough: a suffix may be overwritten while its write is in flight, and its
-/// late receipt must not count for the entries that replaced it.
+/// An index alone would not be enough. While a write is in flight, a leader of a later term may
+/// replace its entries. The term shows that the late receipt is not for the new entries at those
+/// indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogMark {
     /// The node's term when it handed out the write.
     pub term: Term,
-    /// The last index of its log at that moment.
+    /// The last index of the node's log at that moment.
     pub index: LogIndex,
 }
 
-/// Changes to make durable, in this order: the vote, the snapshot, the truncation, the entries.
+/// Changes to make durable, in this order: the term and vote, the snapshot, the truncation, the
+/// entries.
 ///
-/// Writes must reach the disk in the order in which they were handed out; their receipts may come
-/// back in any order. A write that failed has no receipt: the node makes no further promises, and
-/// the process should end.
+/// Writes must reach the disk in the order in which the node handed them out. Their receipts may
+/// come back in any order.
+///
+/// If a write fails, make no receipt for it, and end the process. Without that receipt the node can
+/// send no further vote or acknowledgement.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a write that is not made durable stops the node from promising anything"]
 pub struct Write {
@@ -55,20 +60,20 @@ pub struct Write {
     pub(crate) entries: Entries,
 }
 
-/// The identity that a receipt shares with its write.
+/// Identifies a write. The receipt carries it back to the node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct WriteId {
-    /// The boot id of the node that handed out the write: its seed, new at every start. `None` for
-    /// a write that no node handed out.
+    /// Identifies the boot in which the node handed out the write. It is a random number that is
+    /// new at every start. `None` for a [detached](Write::detached) write.
     pub(crate) boot_id: Option<u64>,
-    /// Counts the writes of that boot.
+    /// The sequence number of the write within that boot.
     pub(crate) number: u64,
     pub(crate) mark: LogMark,
 }
 
 impl Write {
-    /// A write that no node handed out, for tests of a storage layer: its receipt belongs to no
-    /// node's boot, so every node ignores it.
+    /// Makes a write without a node, for tests of a storage layer. Every node ignores its receipt.
+    /// The arguments are what the methods of the same names return.
     pub fn detached(
         hard_state: Option<HardState>,
         truncate_from: Option<LogIndex>,
@@ -76,8 +81,8 @@ impl Write {
     ) -> Self {
         let mark = match entries.last() {
             Some(last) => LogMark { term: last.term, index: last.index },
-            // Without entries, only a truncation shows where the log ends. What the arguments do
-            // not tell is 0.
+            // Without entries, the term comes from the vote, and the log ends just before the
+            // truncation. Each is 0 if its argument is missing.
             None => LogMark {
                 term: hard_state.map_or(Term(0), |state| state.term),
                 index: truncate_from.map_or(LogIndex(0), LogIndex::prev),
@@ -101,13 +106,15 @@ impl Write {
         entries: Vec<Entry>,
     ) -> Self {
         let mut write = Self::detached(hard_state, None, entries);
+        // Without entries, the log ends where the snapshot ends.
         let log_end = &mut write.ticket.mark.index;
         *log_end = snapshot.index().max(*log_end);
         write.snapshot = Some(Box::new(snapshot));
         write
     }
 
-    /// Moves a [detached](Write::detached) write from group 0 to this one.
+    /// Assigns a [detached](Write::detached) write to the Raft group `group`, instead of the
+    /// default group 0.
     pub fn for_group(self, group: GroupId) -> Self {
         Self { group, ..self }
     }
@@ -124,22 +131,25 @@ impl Write {
         self.hard_state
     }
 
-    /// A received snapshot that replaces the whole log, if there is one. The storage may delete the
-    /// old log once the *snapshot* is durable; `entries` follow on it. A crash in between leaves
-    /// the snapshot and a log that may not contain its position: discard such a log at the next
-    /// start.
+    /// A snapshot from a peer that replaces the whole log, if there is one. The new log consists of
+    /// [`entries`](Self::entries), which follow the snapshot.
+    ///
+    /// The storage may delete the old log once the snapshot is durable. A crash between these two
+    /// steps leaves both on the disk. So at the next start, the storage must discard the log if it
+    /// does not contain the snapshot's last entry.
     #[must_use]
     pub fn snapshot(&self) -> Option<&Snapshot> {
         self.snapshot.as_deref()
     }
 
-    /// The first index to remove, with all entries after it, before `entries` are appended.
+    /// If set, the storage removes the entry at this index and all later entries, before it appends
+    /// [`entries`](Self::entries).
     #[must_use]
     pub fn truncate_from(&self) -> Option<LogIndex> {
         self.truncate_from
     }
 
-    /// The entries to append: contiguous, following on the log as truncated.
+    /// The entries to append. Their indexes continue the log after the truncation, without a gap.
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.entries
@@ -151,10 +161,11 @@ impl Write {
         self.ticket.mark
     }
 
-    /// Confirms that this write is durable: it would survive a power cut at this moment, as soon as
-    /// every write handed out before it would. Pass the receipt back as
-    /// [`Input::Written`](crate::Input::Written); the node counts it once the receipts of all
-    /// earlier writes have arrived.
+    /// Confirms that this write is durable. Pass the receipt to the node as
+    /// [`Input::Written`](crate::Input::Written).
+    ///
+    /// The caller need not wait for earlier writes: the node counts this receipt only when it has
+    /// the receipts of all earlier writes too.
     #[must_use = "the node waits for the receipt"]
     pub fn into_receipt(self) -> Receipt {
         Receipt { ticket: self.ticket }
