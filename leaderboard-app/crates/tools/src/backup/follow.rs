@@ -305,8 +305,9 @@ impl BackupFollower {
                     pause = BASE_PAUSE_MAX.min(2 * pause);
                 }
             }
-            // Wait for the writer's next progress before another base is taken. Only a new batch
-            // from `copy_log` shows that the cluster is still there, and still the same.
+            // Wait for the writer's next progress before another base is taken. That usually comes
+            // from a new batch, which shows that the cluster is still there, and still the same.
+            // A scrub also ends the wait, and shows nothing about the cluster.
             progress.mark_unchanged();
             let _ = progress.changed().await; // The sender is in `self`.
         }

@@ -115,8 +115,8 @@ impl LogReader {
 
     /// Remembers the directories of the batch's sender, and returns the batch.
     fn accept(&mut self, (batch, directories): (LogBatch, Directories)) -> LogBatch {
-        // Only a restored cluster has such high indexes. Any other cluster has an id of its own,
-        // and needs no directories to be recognized.
+        // A cluster with lower indexes was never restored. It has an id of its own, and needs no
+        // directories to be recognized.
         if batch.last().index >= RESTORED_INDEX_MIN {
             self.directories = directories;
         }

@@ -23,7 +23,7 @@ pub(super) const TEMPORARY_FILE: &str = "ARCHIVE.tmp";
 const VERSION: &str = "1 ";
 const BYTES_MAX: u64 = 64 << 20;
 
-/// A restore skips so many indexes, so a log with this index or more belongs to a restored cluster.
+/// A restore skips so many indexes, so a log with a lower index belongs to no restored cluster.
 pub(crate) const RESTORED_INDEX_MIN: u64 = 1 << 32;
 
 /// The fields with `serde(default)` may be absent: release 0.1.2 does not know them, and drops them

@@ -87,7 +87,7 @@ impl Source {
     }
 
     /// The caller has read `manifest` before the segments are listed here. A manifest names only
-    /// what is already on the disk, so the list lacks no segment that was added meanwhile.
+    /// what is already on the disk, so the list lacks no segment that `manifest` needs.
     pub(super) fn of_archive(path: &Path, files: Files, manifest: Manifest) -> io::Result<Self> {
         let segments = files.segments()?;
         Ok(Self::new(path, manifest, Store::Archive { files, segments }))
@@ -249,7 +249,7 @@ impl Source {
             return Ok(());
         };
         let is_far_above = number.saturating_sub(last) > FAR;
-        // The indexes of a restored cluster begin at `RESTORED_INDEX_MIN`.
+        // The indexes of a restored cluster are at least `RESTORED_INDEX_MIN`.
         let is_far_below = last >= RESTORED_INDEX_MIN && number < RESTORED_INDEX_MIN - FAR;
         let is_far = is_far_above || is_far_below;
         if !(is_far && looks_like_time(number)) {

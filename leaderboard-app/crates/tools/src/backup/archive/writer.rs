@@ -105,8 +105,8 @@ pub(crate) struct Writer {
     /// The current time: the later of this machine's wall clock and the cluster's time. It is 0
     /// until the first batch arrives.
     now_ms: u64,
-    /// The earlier of those two times. It judges whether files are old enough to go, so that one
-    /// clock that is ahead does not age them.
+    /// The earlier of those two times. It gives the age of a base for `--expire-now` and for the
+    /// report of an overdue expiry, so that one clock that is ahead does not age the base.
     earlier_now_ms: u64,
 }
 

@@ -67,7 +67,7 @@ pub(super) fn check_losses(
     to: &mut Conflicts,
 ) {
     for (season, old) in live.rankings() {
-        // Any change in a sealed season is reported as a conflict of its seal.
+        // A change of a sealed season's ranks or scores is reported as a conflict of its seal.
         if season.and_then(Season::seal).is_some() {
             continue;
         }
@@ -95,7 +95,8 @@ pub(super) fn check_losses(
 }
 
 /// Whether the score `one` lacks a submission that `other` has, to judge by how the board combines
-/// submissions. A sum that lacks one is nearer to zero, whichever end of the ranking is the best.
+/// submissions. A sum is taken to lack one if it is nearer to zero, whichever end of the ranking is
+/// the best. That is reliable only if the player's submissions all have the same sign.
 fn has_less(rules: &Rules, one: Score, other: Score) -> bool {
     match rules.operator {
         Operator::Sum => one.get().abs() < other.get().abs(),

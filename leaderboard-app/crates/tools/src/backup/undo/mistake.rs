@@ -74,7 +74,8 @@ pub(super) struct Mistake {
     pardons: BTreeMap<String, Pardon>,
     rules: BTreeSet<String>,
     /// The imports that are being undone, by their ids. An import has many entries, its *parts*.
-    /// The value is the offset that the next part should have: the number of scores before it.
+    /// The value is the offset that the next part should have: the number of the import's scores
+    /// that have counted before that part.
     imports: BTreeMap<NonZeroU64, u64>,
     /// Whether any of the entries has overwritten scores, instead of submitting them.
     has_overwrite: bool,

@@ -32,7 +32,8 @@ use crate::backup::archive::source::Source;
 use crate::exit::Failure;
 
 /// During a long replay, the nodes may drop the entries that come next. A running backup has added
-/// them to the archive by then, so the command reads the archive again, up to this many times.
+/// them to the archive by then, so the command reads the archive again. One pass reads it at most
+/// this many times.
 const ARCHIVE_READS_MAX: usize = 3;
 
 /// As the last index to apply, it means all entries that there are.

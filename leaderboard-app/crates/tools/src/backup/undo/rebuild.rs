@@ -122,7 +122,8 @@ pub(super) struct Rebuild {
     obstacle: Option<EntryId>,
     /// For `Goal::Last`, the entry that has deleted the wanted board.
     deleted_at: Option<EntryId>,
-    /// The index of the entry that has begun the latest restore of the board, or 0 if none has.
+    /// The index of the entry that has begun the latest restore of the board, or 0 if this pass has
+    /// met none.
     pub(super) last_begin: u64,
 
     // The gaps: the parts of the log that the backup lacks.

@@ -2,7 +2,7 @@
 //!
 //! A source has *bases*, which are snapshots of the state, and *spans*, which are parts of the log
 //! without a gap. The search goes from the newest base to the oldest. From each base, it replays
-//! the log only up to the next base, so that it need not go through any part twice.
+//! the log only up to the next base, because it has already searched the log after that.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;

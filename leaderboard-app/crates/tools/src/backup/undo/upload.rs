@@ -97,8 +97,8 @@ pub(super) async fn restore(
         let replaces = plan.replaces();
         let merges = plan.merges;
         // With `forces`, the nodes also accept harms that arise during the upload and that nobody
-        // has seen. So it is set only if they would otherwise refuse: if the plan has a harm, or if
-        // they have ended an earlier attempt.
+        // has seen. So it is set only if they may otherwise refuse: if the plan has a harm, or if
+        // an earlier attempt has ended, which they may have caused.
         let has_harm = plan.conflicts.kinds().any(|it| matches!(it, Kind::Harm(_)));
         let forces = consent.forces && (has_harm || attempts > 1);
         drop(plan);

@@ -104,7 +104,7 @@ impl Writer {
         let candidates = (1..).zip(self.manifest.bases_past_promise());
         let newest = candidates.filter(|(_, base)| is_usable(base.index)).last();
         let Some((expired, &oldest)) = newest else { return Ok(()) };
-        // While the last base or the log after it is damaged, nothing expires.
+        // While the last base or the log after it is damaged, no base expires.
         if self.is_damaged {
             return Ok(());
         }

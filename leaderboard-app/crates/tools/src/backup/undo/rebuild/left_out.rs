@@ -187,7 +187,8 @@ const fn is_sanction(action: &Action<'_>) -> bool {
 fn is_in_force(action: &Action<'_>, state: &Leaderboard) -> bool {
     match *action {
         Action::Ban { player, keeps_scores, .. } => {
-            // A ban that keeps the scores hides their rows. Any other ban removes them.
+            // A ban that keeps the scores hides their rows. Any other ban removes them from the
+            // open rankings.
             state.ban_of(player).is_some_and(|ban| ban.keeps_scores || !keeps_scores)
         }
         Action::HidePlayer { player, .. } => state.hiding_of(player).is_some(),
