@@ -135,7 +135,9 @@ impl Committed {
 
     /// Removes and returns the entries one by one; the buffer keeps its capacity.
     pub fn drain_entries(&mut self) -> impl Iterator<Item = Entry> {
-        self.runs.drain(..).flat_map(|run| (0..run.len()).map(move |place| run[place].clone()))
+        // A run is shared, so its entries cannot be moved out and must be cloned.
+        let clone_each = |run: Entries| (0..run.len()).map(move |place| run[place].clone());
+        self.runs.drain(..).flat_map(clone_each)
     }
 
     /// Removes all entries; the buffer keeps its capacity.

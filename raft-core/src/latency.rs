@@ -10,19 +10,18 @@ use crate::types::Instant;
 /// One sample raises an estimate to at most this many election timeouts, or to twice the estimate
 /// if that is more. The rise is limited because a single late answer may come from a hang that is
 /// already over.
-const FIRST_STEP_MAX: u32 = 4;
+const FIRST_RISE_TIMEOUTS: u32 = 4;
 
 /// No estimate exceeds this many election timeouts.
-const ESTIMATE_MAX: u32 = 16;
+const ESTIMATE_TIMEOUTS_MAX: u32 = 16;
 
-/// How much an estimate falls with one lower sample, though never below that sample. The
-/// discriminant is the divisor.
+/// How much an estimate falls with one lower sample. It never falls below that sample.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Decay {
     /// By half, for timeouts that delay a failover.
-    Quick = 2,
-    /// By a sixteenth, so that it stays near the top of samples that vary widely.
-    Slow = 16,
+    Quick,
+    /// By a sixteenth, so that the estimate stays near the top of samples that vary widely.
+    Slow,
 }
 
 /// A decaying maximum of samples.
@@ -31,21 +30,26 @@ pub(crate) struct Estimate(Duration);
 
 impl Estimate {
     pub(crate) fn new(latency: Duration, election_timeout: Duration) -> Self {
-        Self(latency.min(election_timeout.saturating_mul(ESTIMATE_MAX)))
+        Self(latency.min(election_timeout.saturating_mul(ESTIMATE_TIMEOUTS_MAX)))
     }
 
     pub(crate) const fn get(self) -> Duration {
         self.0
     }
 
+    /// Moves the estimate towards `sample`. `election_timeout` is the unit of the limits on a rise.
     pub(crate) fn record(&mut self, sample: Duration, decay: Decay, election_timeout: Duration) {
-        self.0 = if sample <= self.0 {
-            sample.max(self.0 - self.0 / decay as u32)
+        if sample <= self.0 {
+            let fall_max = match decay {
+                Decay::Quick => self.0 / 2,
+                Decay::Slow => self.0 / 16,
+            };
+            self.0 = sample.max(self.0 - fall_max);
         } else {
-            let raised_max =
-                election_timeout.saturating_mul(FIRST_STEP_MAX).max(self.0.saturating_mul(2));
-            sample.min(raised_max).min(election_timeout.saturating_mul(ESTIMATE_MAX))
-        };
+            let doubled = self.0.saturating_mul(2);
+            let raised_max = election_timeout.saturating_mul(FIRST_RISE_TIMEOUTS).max(doubled);
+            *self = Self::new(sample.min(raised_max), election_timeout);
+        }
     }
 }
 
@@ -66,13 +70,19 @@ impl Stopwatch {
 
     /// Begins to time `goal`, unless another goal is being timed.
     pub(crate) fn start(&mut self, goal: u64, now: Instant) {
-        self.running.get_or_insert((goal, now));
+        if self.running.is_none() {
+            self.running = Some((goal, now));
+        }
     }
 
     /// If the number has `reached` the goal, stops and returns the time that it took. Otherwise the
     /// stopwatch keeps running.
     pub(crate) fn stop_at(&mut self, reached: u64, now: Instant) -> Option<Duration> {
-        let (_, since) = self.running.take_if(|(goal, _)| *goal <= reached)?;
+        let (goal, since) = self.running?;
+        if reached < goal {
+            return None;
+        }
+        self.running = None;
         Some(now.since(since))
     }
 

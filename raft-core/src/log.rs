@@ -22,6 +22,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
+use core::ops::Range;
 
 use crate::entries::Entries;
 use crate::entry::Entry;
@@ -29,6 +30,9 @@ use crate::types::{LogIndex, LogPosition, Term, Timestamp};
 
 /// The most entries in one run after a restart.
 const RESTORED_RUN_MAX: usize = 256;
+
+/// How many of the newest runs a lookup tries before it falls back on a binary search.
+const RECENT_RUNS: usize = 4;
 
 /// The entries after `base`: first those in `runs`, then those in `tail`.
 #[derive(Clone, Debug)]
@@ -63,6 +67,23 @@ struct Run {
 impl Run {
     fn new(entries: Entries, end: u64) -> Self {
         Self { first: entries[0].index, entries, end }
+    }
+
+    /// The offset at which the entry at `index` begins. The run must hold that entry.
+    fn begin_offset_of(&self, index: LogIndex) -> u64 {
+        self.end - total_bytes(&self.entries[index_distance(self.first, index)..])
+    }
+
+    /// How many of the entries end at or before the offset `limit`.
+    fn count_ending_by(&self, limit: u64) -> usize {
+        let mut offset = self.begin_offset_of(self.first);
+        for (place, entry) in self.entries.iter().enumerate() {
+            offset += entry.size_bytes();
+            if offset > limit {
+                return place;
+            }
+        }
+        self.entries.len()
     }
 }
 
@@ -151,8 +172,12 @@ impl Log {
     /// The place in `runs` of the run that holds `index`. There must be such a run.
     fn find_run_containing(&self, index: LogIndex) -> usize {
         // Most lookups are near the end: entries that were just appended, committed or applied.
-        let near = (0..self.runs.len()).rev().take(4).find(|&at| self.runs[at].first <= index);
-        near.unwrap_or_else(|| self.runs.partition_point(|run| run.first <= index) - 1)
+        for place in (0..self.runs.len()).rev().take(RECENT_RUNS) {
+            if self.runs[place].first <= index {
+                return place;
+            }
+        }
+        self.runs.partition_point(|run| run.first <= index) - 1
     }
 
     /// The term of the entry at `index`; known from the base to the last.
@@ -180,25 +205,32 @@ impl Log {
     }
 
     /// The last entry at or before `index` whose term is at most `term`, or the base if there is
-    /// none. Terms never fall, so a log that has `term` at `index` cannot agree with this one on
-    /// any entry between that one and `index` (§5.3).
+    /// none.
+    ///
+    /// This finds where another log, which has `term` at `index`, can at best agree with this log
+    /// (§5.3). Terms never fall, so the other log has no higher term before `index` either.
     pub(crate) fn find_conflict_by_term(&self, index: LogIndex, term: Term) -> LogPosition {
         let index = index.min(self.last.index);
+        let found = index.min(self.last_index_up_to_term(term));
+        self.get(found).map_or(self.base, Entry::position)
+    }
 
-        // The entries are sorted by term, so binary searches find the last one up to `term`.
-        let last_in_runs = match self.runs.partition_point(|run| run.entries[0].term <= term) {
-            0 => self.base.index,
-            run_count => {
-                let run = &self.runs[run_count - 1];
-                let count = run.entries.partition_point(|entry| entry.term <= term);
-                run.entries[count - 1].index
-            }
-        };
-        let tail_count = self.tail.partition_point(|entry| entry.term <= term);
-        let last_up_to_term =
-            if tail_count > 0 { self.tail[tail_count - 1].index } else { last_in_runs };
+    /// The index of the last entry whose term is at most `term`, or of the base if there is none.
+    /// The entries are sorted by term, so binary searches find it.
+    fn last_index_up_to_term(&self, term: Term) -> LogIndex {
+        let count_in_tail = self.tail.partition_point(|entry| entry.term <= term);
+        if count_in_tail > 0 {
+            return self.tail[count_in_tail - 1].index;
+        }
 
-        self.get(index.min(last_up_to_term)).map_or(self.base, Entry::position)
+        // The entry is in the last run that begins with such a term.
+        let run_count = self.runs.partition_point(|run| run.entries[0].term <= term);
+        if run_count == 0 {
+            return self.base.index;
+        }
+        let run = &self.runs[run_count - 1];
+        let count_in_run = run.entries.partition_point(|entry| entry.term <= term);
+        run.entries[count_in_run - 1].index
     }
 
     /// Appends the entry that follows on the last one.
@@ -234,7 +266,8 @@ impl Log {
     #[inline(never)]
     fn seal_nonempty_tail(&mut self) {
         let entries = self.tail.drain(..).collect();
-        let end = self.sealed_end_offset() + core::mem::take(&mut self.tail_bytes);
+        let end = self.sealed_end_offset() + self.tail_bytes;
+        self.tail_bytes = 0;
         self.runs.push_back(Run::new(entries, end));
     }
 
@@ -246,8 +279,12 @@ impl Log {
     /// Compares a leader's `entries` with the log. The log must contain the entry before them.
     pub(crate) fn match_entries(&self, entries: &[Entry]) -> AppendMatch {
         let known = entries.iter().take_while(|entry| self.contains(entry.position())).count();
-        let first_unknown = entries.get(known).map(|entry| entry.index);
-        let conflict = first_unknown.filter(|&index| index <= self.last().index);
+        let conflict = match entries.get(known) {
+            // The log has an entry at this index, so that entry is of another term.
+            Some(unknown) if unknown.index <= self.last.index => Some(unknown.index),
+            // The remaining entries, if there are any, only extend the log.
+            _ => None,
+        };
         AppendMatch { known, conflict }
     }
 
@@ -261,11 +298,12 @@ impl Log {
         self.seal_tail();
         let cut_run = self.find_run_containing(from);
         self.runs.truncate(cut_run + 1);
+        // The run that holds `from` is replaced by its part before `from`.
         if let Some(run) = self.runs.pop_back() {
-            let entries = run.entries.slice(0..index_distance(run.first, from));
-            if !entries.is_empty() {
-                let end = self.sealed_end_offset() + total_bytes(&entries);
-                self.runs.push_back(Run::new(entries, end));
+            let kept = run.entries.slice(0..index_distance(run.first, from));
+            if !kept.is_empty() {
+                let end = self.sealed_end_offset() + total_bytes(&kept);
+                self.runs.push_back(Run::new(kept, end));
             }
         }
         self.last = self.last_entry().map_or(self.base, Entry::position);
@@ -324,16 +362,19 @@ impl Log {
     /// at most `bytes_max` bytes.
     pub(crate) fn compaction_limit(&self, to: LogIndex, bytes_max: u64) -> LogIndex {
         // Every entry that begins before this offset has to go.
-        let limit = self.end_offset_of(to).saturating_sub(bytes_max);
-        if limit <= self.base_end {
-            return self.base.index;
+        let keep_from = self.end_offset_of(to).saturating_sub(bytes_max);
+        if keep_from <= self.base_end {
+            return self.base.index; // All entries may stay.
         }
 
-        // The last of these is the first entry that ends at `limit` or later. If that is in the
-        // tail, only the runs can go: the tail has not been written yet.
-        let cut_run = self.runs.partition_point(|run| run.end < limit);
+        // The last entry to go is the one that holds the last byte before `keep_from`.
+        let cut_run = self.runs.partition_point(|run| run.end < keep_from);
         let gone = match self.runs.get(cut_run) {
-            Some(run) => LogIndex(run.first.0 + count_entries_within_bytes(run, limit - 1) as u64),
+            Some(run) => {
+                let entries_before_it = run.count_ending_by(keep_from - 1);
+                LogIndex(run.first.0 + entries_before_it as u64)
+            }
+            // That entry is in the tail, which has not been written yet. So only the runs can go.
             None => self.last_sealed_index(),
         };
         gone.min(to)
@@ -372,15 +413,16 @@ impl Log {
     fn concat_slices(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
         let mut pieces = self.slices_in_range(from, to, bytes_max);
         let Some(first) = pieces.next() else { return Entries::default() };
-        match pieces.next() {
-            None => first,
-            Some(second) => {
-                let mut all = first.to_vec();
-                all.extend_from_slice(&second);
-                pieces.for_each(|piece| all.extend_from_slice(&piece));
-                all.into()
-            }
+        let Some(second) = pieces.next() else {
+            return first; // A single piece needs no copy.
+        };
+
+        let mut all = first.to_vec();
+        all.extend_from_slice(&second);
+        for piece in pieces {
+            all.extend_from_slice(&piece);
         }
+        all.into()
     }
 
     /// The last run, if it has exactly the entries from `from` to `to`, and at most `bytes_max`
@@ -391,13 +433,14 @@ impl Log {
         to: LogIndex,
         bytes_max: u64,
     ) -> Option<&Entries> {
-        let mut runs = self.runs.iter().rev();
-        let run = runs.next()?;
+        let mut newest_first = self.runs.iter().rev();
+        let run = newest_first.next()?;
         if run.first != from || to != self.last_sealed_index() {
             return None;
         }
-        let begin = runs.next().map_or(self.base_end, |before| before.end);
-        (run.end - begin <= bytes_max).then_some(&run.entries)
+        let run_before = newest_first.next();
+        let begin = run_before.map_or(self.base_end, |before| before.end);
+        if run.end - begin <= bytes_max { Some(&run.entries) } else { None }
     }
 
     /// The same entries as `slice` returns, but as one piece of each run, without copying. The tail
@@ -408,36 +451,48 @@ impl Log {
         to: LogIndex,
         bytes_max: u64,
     ) -> impl Iterator<Item = Entries> {
+        const NO_RUNS: Range<usize> = 0..0;
         debug_assert!(self.tail.is_empty(), "shared before it was sealed");
         let to = to.min(self.last.index);
-        let has_entries = from > self.base.index && from <= to;
-        let first_run = if has_entries { self.find_run_containing(from) } else { self.runs.len() };
-        // An entry fits into `bytes_max` if it ends at or before this offset.
-        let limit = self.runs.get(first_run).map_or(0, |run| {
-            let begin = run.end - total_bytes(&run.entries[index_distance(run.first, from)..]);
-            begin.saturating_add(bytes_max)
-        });
 
+        // `runs_left` has the places in `self.runs` that are still to be visited. An entry fits
+        // into `bytes_max` if it ends at or before the offset `limit`.
+        let has_entries = from > self.base.index && from <= to;
+        let (mut runs_left, limit) = if has_entries {
+            let first_run = self.find_run_containing(from);
+            let begin = self.runs[first_run].begin_offset_of(from);
+            (first_run..self.runs.len(), begin.saturating_add(bytes_max))
+        } else {
+            (NO_RUNS, u64::MAX)
+        };
+
+        // Each call returns the piece of one run that begins with the entry at `next`.
         let mut next = from;
-        let mut runs = first_run..self.runs.len();
         core::iter::from_fn(move || {
-            let run = &self.runs[runs.next()?];
+            let place = runs_left.next()?;
             if next > to {
                 return None;
             }
 
+            let run = &self.runs[place];
             let start = index_distance(run.first, next);
             let wanted = index_distance(next, to).saturating_add(1);
             let mut count = wanted.min(run.entries.len() - start);
             if run.end > limit {
-                let fits = count_entries_within_bytes(run, limit).saturating_sub(start);
-                // The very first entry is returned even if it is too large.
-                count = count.min(if next == from { fits.max(1) } else { fits });
-                runs = 0..0; // The later runs do not fit.
+                let mut fitting = run.count_ending_by(limit).saturating_sub(start);
+                if next == from {
+                    // The very first entry is returned even if it is too large.
+                    fitting = fitting.max(1);
+                }
+                count = count.min(fitting);
+                runs_left = NO_RUNS; // The later runs do not fit.
+            }
+            if count == 0 {
+                return None;
             }
 
             next = LogIndex(next.0 + count as u64);
-            (count > 0).then(|| run.entries.slice(start..start + count))
+            Some(run.entries.slice(start..start + count))
         })
     }
 
@@ -508,16 +563,6 @@ impl Log {
             assert_eq!(self.base.index.0 + count as u64, last.0, "indexes have a gap");
         }
     }
-}
-
-/// How many entries of the run end at or before the offset `limit`.
-fn count_entries_within_bytes(run: &Run, limit: u64) -> usize {
-    let mut end = run.end - total_bytes(&run.entries);
-    let fits = |entry: &&Entry| {
-        end += entry.size_bytes();
-        end <= limit
-    };
-    run.entries.iter().take_while(fits).count()
 }
 
 fn total_bytes(entries: &[Entry]) -> u64 {

@@ -396,7 +396,8 @@ impl Node {
         if !self.outbox.is_durable(self.hard_state) {
             return None;
         }
-        self.log_base_at(index).filter(|_| self.knows_members_at(index))
+        let base = self.log_base_at(index)?;
+        if self.knows_members_at(index) { Some(base) } else { None }
     }
 
     /// Appends all work for the caller to `output`, and reuses its buffers.
@@ -422,9 +423,10 @@ impl Node {
         }
         // No peer may learn of a term or a vote that a crash could still undo.
         self.outbox.flush_if_durable(self.hard_state, &mut output.messages);
-        // A received snapshot goes to the state machine only once it is durable, and the committed
-        // entries after it wait with it. Without such a snapshot the condition is true.
-        if self.snapshots.try_emit_restore(self.log.durable_index(), output) {
+        // A received snapshot goes to the state machine only once it is durable. Until then the
+        // committed entries, which follow on the snapshot, must wait too.
+        let may_emit_committed = self.snapshots.try_emit_restore(self.log.durable_index(), output);
+        if may_emit_committed {
             self.emit_committed(&mut output.committed);
         }
 
@@ -530,10 +532,13 @@ impl Node {
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                 if self.now >= self.election_timer() {
-                    if !self.try_defer_campaign() {
+                    // A node whose state machine lags far behind lets the others campaign first.
+                    let is_deferred = self.try_defer_campaign();
+                    if !is_deferred {
                         self.campaign();
                     }
                 } else {
+                    // A follower may be due to ask its leader again for a read index.
                     self.retry_read_index();
                 }
             }
@@ -586,8 +591,8 @@ impl Node {
             replication_state: match peer.mode {
                 ReplicationMode::Probe { .. } => ReplicationState::Probe,
                 ReplicationMode::Replicate(_) => ReplicationState::Replicate,
-                ReplicationMode::Snapshot { held, .. } => {
-                    ReplicationState::Snapshot { held: held.unwrap_or(0) }
+                ReplicationMode::Snapshot { held: reported_bytes, .. } => {
+                    ReplicationState::Snapshot { held: reported_bytes.unwrap_or(0) }
                 }
             },
         };

@@ -18,7 +18,8 @@
 //! [`Origin::applied`](crate::Origin::applied); without that the leader assumes that it is ready.
 
 use super::Node;
-use super::role::Role;
+use super::role::{Leader, Role};
+use super::transfer::UNWANTED;
 use crate::config::Config;
 use crate::event::Event;
 use crate::log::Log;
@@ -69,7 +70,10 @@ impl Node {
 
     /// The index that a peer has applied, if it is known to be still loading its state.
     pub(super) fn lagging_peer_applied_index(&self, peer: &Progress) -> Option<LogIndex> {
-        peer.applied.filter(|&applied| !self.is_applied_index_caught_up(applied))
+        match peer.applied {
+            Some(applied) if !self.is_applied_index_caught_up(applied) => Some(applied),
+            _ => None,
+        }
     }
 
     /// Call this when the election timer expires. Returns true if this node does not campaign yet,
@@ -80,9 +84,10 @@ impl Node {
             return false;
         }
 
-        self.events
-            .push(Event::CampaignDeferred { applied: self.applied, commit: self.commit_index });
-        self.become_follower(self.hard_state.term); // This forgets the leader, as a candidate does.
+        let deferred = Event::CampaignDeferred { applied: self.applied, commit: self.commit_index };
+        self.events.push(deferred);
+        // The leader has timed out. Becoming a follower anew forgets it, as a campaign would.
+        self.become_follower(self.hard_state.term);
         self.reset_election_timer();
         self.gave_way = true;
         true
@@ -118,29 +123,34 @@ impl Node {
             return;
         };
 
+        // The lag is judged when the first entry of this term is committed, and not yet applied.
+        // Only with that commit does a new leader know how much of its log is committed.
         let first_of_term = leader.opening;
-        let is_behind = self.applied < first_of_term
-            && first_of_term <= self.commit_index
-            && !self.is_state_machine_caught_up();
+        let is_new_leader = self.applied < first_of_term && first_of_term <= self.commit_index;
+        let is_behind = is_new_leader && !self.is_state_machine_caught_up();
         if leader.tried_transfer_on_apply_lag || !is_behind {
             return;
         }
 
-        let is_ready = |peer: &&Progress| {
-            let is_loaded =
-                peer.applied.is_some() && self.lagging_peer_applied_index(peer).is_none();
-            // With a preference of 0, the caller has marked the peer as ineligible to lead. A slow
-            // leader is better than that one.
-            is_loaded && peer.preference != Some(0)
-        };
-        let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
-        let best = able.filter(is_ready).max_by_key(|peer| (peer.preference, peer.match_index));
+        let ready = leader.peers.iter().filter(|peer| self.is_better_leader(leader, peer));
+        let best = ready.max_by_key(|peer| (peer.preference, peer.match_index));
         let Some(successor) = best else { return };
 
-        if self.start_transfer(Some(successor.id)).is_ok()
-            && let Role::Leader(leader) = &mut self.role
-        {
+        let has_started = self.start_transfer(Some(successor.id)).is_ok();
+        if has_started && let Role::Leader(leader) = &mut self.role {
             leader.tried_transfer_on_apply_lag = true;
         }
+    }
+
+    /// Whether a loading leader should hand over to `peer`: a voter that has answered lately, and
+    /// has reported that it is caught up.
+    fn is_better_leader(&self, leader: &Leader, peer: &Progress) -> bool {
+        if !self.can_take_over(leader, peer) {
+            return false;
+        }
+        let Some(applied) = peer.applied else { return false };
+        // The caller rates how much it wants each peer to lead. A slow leader is better than a peer
+        // that the caller does not want at all.
+        self.is_applied_index_caught_up(applied) && peer.preference != Some(UNWANTED)
     }
 }

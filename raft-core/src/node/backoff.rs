@@ -41,17 +41,16 @@ pub(super) struct ElectionBackoff {
     sync: Estimate,
 }
 
-/// What the election timer waits for. The number of a variant is the least length of that wait, as
-/// a multiple of the election latency.
+/// What the election timer waits for.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) enum ElectionWait {
     /// A heartbeat or the next pre-vote: the configured timeout applies.
     #[default]
-    Configured = 0,
+    Configured,
     /// The votes for this node.
-    OwnElection = 2,
-    /// The election of another node. This is long enough for that node to begin its second attempt.
-    OtherCandidate = 4,
+    OwnElection,
+    /// The election of another node.
+    OtherCandidate,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -76,7 +75,8 @@ impl ElectionBackoff {
         if self.sent.len() == BALLOTS_MAX {
             self.sent.pop_front();
         }
-        self.sent.push_back(SentBallot { ballot, at, is_open: !ballot.kind.binds() });
+        let is_pre_vote = ballot.kind == BallotKind::PreVote;
+        self.sent.push_back(SentBallot { ballot, at, is_open: is_pre_vote });
     }
 
     pub(super) fn on_vote_stored(&mut self, took: Duration, election_timeout: Duration) {
@@ -89,7 +89,8 @@ impl ElectionBackoff {
         took: Duration,
         election_timeout: Duration,
     ) {
-        self.voters.entry(voter).or_default().pre_vote.record(took, Decay::Quick, election_timeout);
+        let latency = self.voters.entry(voter).or_default();
+        latency.pre_vote.record(took, Decay::Quick, election_timeout);
     }
 
     /// No answer to the pre-votes so far counts any more.
@@ -129,27 +130,31 @@ impl Node {
         // disk counts as being at least as slow as this node's.
         let vote_time =
             |voter: &VoterLatency| voter.vote.get().max(voter.pre_vote.get().saturating_add(sync));
+        // Until a voter has answered, only this node's own sync is known.
         let slowest = self.backoff.voters.values().map(vote_time).max().unwrap_or(sync);
-        Estimate::new(slowest, self.config.election_timeout).get()
+        let capped = Estimate::new(slowest, self.config.election_timeout);
+        capped.get()
     }
 
     /// How much longer than configured the election timer runs.
     pub(super) fn election_backoff(&self) -> Duration {
-        match self.backoff.wait {
-            ElectionWait::Configured => Duration::ZERO,
-            wait => {
-                let needed = self.election_latency().saturating_mul(wait as u32);
-                needed.saturating_sub(self.config.election_timeout)
-            }
-        }
+        let latencies = match self.backoff.wait {
+            ElectionWait::Configured => return Duration::ZERO,
+            ElectionWait::OwnElection => 2,
+            // This is long enough for the other candidate to begin its second attempt.
+            ElectionWait::OtherCandidate => 4,
+        };
+        let needed = self.election_latency().saturating_mul(latencies);
+        needed.saturating_sub(self.config.election_timeout)
     }
 
     /// Lengthens the running election timer for an election that has begun with a ballot of `kind`.
     pub(super) fn await_election(&mut self, wait: ElectionWait, kind: BallotKind) {
         self.backoff.wait = wait;
         if kind == BallotKind::Transfer {
-            // A leadership transfer skips the pre-vote, so nothing has been measured. A commit
-            // takes a round trip and a sync too, so its latency stands in, under this node's id.
+            // A leadership transfer skips the pre-vote, so no voter has been measured. But a commit
+            // takes a round trip and a sync, like a vote. So the commit latency stands in for a
+            // voter's latency, and is stored under this node's own id.
             self.backoff.voters.entry(self.config.id).or_default().vote = self.commit_estimate();
         }
     }
@@ -169,7 +174,8 @@ impl Node {
     /// open, and the answer no later than the latencies measured so far allow.
     pub(super) fn is_pre_vote_in_time(&self, ballot: Ballot) -> bool {
         let timeout = self.timeout_for(self.election_latency());
-        self.backoff.find(ballot).is_some_and(|it| it.is_open && self.now.since(it.at) < timeout)
+        let Some(sent) = self.backoff.find(ballot) else { return false };
+        sent.is_open && self.now.since(sent.at) < timeout
     }
 
     /// Takes a sample from any answer, also from a refusal or one of an earlier term.
@@ -179,7 +185,10 @@ impl Node {
             return;
         }
         let voter = self.backoff.voters.entry(from).or_default();
-        let estimate = if ballot.kind.binds() { &mut voter.vote } else { &mut voter.pre_vote };
+        let estimate = match ballot.kind {
+            BallotKind::PreVote => &mut voter.pre_vote,
+            BallotKind::Vote | BallotKind::Transfer => &mut voter.vote,
+        };
         estimate.record(self.now.since(sent.at), Decay::Quick, self.config.election_timeout);
     }
 

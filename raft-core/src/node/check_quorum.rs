@@ -54,12 +54,14 @@ impl Node {
         let confirmed = confirmed_round(self.configurations.current(), leader);
         let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) else { return };
 
-        // While the check is postponed, the estimate dates from before the leader was idle. Then
-        // the sample counts in full.
-        let estimate = leader.round_trip.estimate.get();
-        let is_outdated = self.now < leader.excused_until;
-        let sample =
-            if is_outdated { took } else { took.min(estimate.saturating_add(took / RISE_DIVISOR)) };
+        let is_postponed = self.now < leader.excused_until;
+        let sample = if is_postponed {
+            // The estimate dates from before the leader was idle, so the sample counts in full.
+            took
+        } else {
+            let raised_max = leader.round_trip.estimate.get().saturating_add(took / RISE_DIVISOR);
+            took.min(raised_max)
+        };
         leader.round_trip.estimate.record(sample, Decay::Quick, self.config.election_timeout);
     }
 
@@ -75,7 +77,11 @@ impl Node {
     /// The time at which a leader steps down unless it hears from a majority.
     pub(super) fn quorum_deadline(&self, leader: &Leader) -> Instant {
         // The leader is not among its own peers, and counts as heard at this moment.
-        let last_contact = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
+        let last_contact = |id| match leader.peer(id) {
+            Some(peer) => peer.last_contact,
+            None => self.now,
+        };
+        // The latest time since which a majority of the voters has been heard.
         let majority_heard_at = self.membership().quorum_value(last_contact);
         let timeout = self.contact_timeout(leader).max(leader.quorum_timeout_min);
         majority_heard_at.after(timeout).max(leader.excused_until)
@@ -96,21 +102,24 @@ impl Node {
     /// Handles an answer to AppendEntries at a node that does not lead. If this node has led the
     /// term and lost its quorum, the answer counts towards a late quorum.
     pub(super) fn on_late_answer(&mut self, from: NodeId) {
-        let counts = self.membership().is_voter(from) && !self.has_late_quorum();
+        if !self.membership().is_voter(from) || self.has_late_quorum() {
+            return;
+        }
         let Role::Follower(follower) = &mut self.role else { return };
+        // Only `step_down_without_quorum` puts a first node into this set.
         let has_lost_quorum = !follower.late_followers.is_empty();
-        if !counts || !has_lost_quorum {
+        if !has_lost_quorum {
             return;
         }
 
         follower.late_followers.insert(from);
         if self.has_late_quorum() {
             let timeout = self.config.election_timeout;
-            // The answers took longer than the quorum timeout, and so will the votes. The election
-            // backoff must allow for that.
+            // The answers took at least as long as the leader waited for them, and so will the
+            // votes. Recording that time as a round trip lengthens the coming election's timer.
             self.backoff.on_round_trip(from, self.quorum_timeout_min(), timeout);
-            // Perhaps only this node's links are bad. So it campaigns late in the range of the
-            // randomized timeout, which gives the others time to elect one of themselves.
+            // Perhaps only this node's links are bad, so the others get time to elect one of
+            // themselves. Their timers run for one to two timeouts, and this one for 1.75.
             self.election_deadline = self.now.after(timeout).after(timeout / 4 * 3);
         }
     }

@@ -37,13 +37,19 @@ impl Node {
     pub(super) fn campaign(&mut self) {
         // A leader that stepped down for lack of answers has a late quorum if a majority has
         // answered since. Those answers replace the pre-vote.
-        if self.has_late_quorum() && self.block_election_of(self.log.last()).is_none() {
+        if self.has_late_quorum() && !self.block_own_election() {
             self.become_candidate(BallotKind::Vote);
         } else {
             self.become_pre_candidate();
         }
         self.request_votes();
         self.count_own_vote();
+    }
+
+    /// Whether this node must not be elected, because its log ends before an entry that a peer has
+    /// reported as committed. If so, this emits an event.
+    fn block_own_election(&mut self) -> bool {
+        self.block_election_of(self.log.last()).is_some()
     }
 
     /// Sends the ballot of the running campaign to all other voters.
@@ -77,27 +83,12 @@ impl Node {
         ballot: Ballot,
         last: LogPosition,
     ) {
-        let mut refusal = self.vote_rejection_reason(from, origin, ballot.kind, last);
-        if refusal.is_none()
-            && let Some(needed) = self.block_election_of(last)
-        {
-            refusal = Some(VoteRefusal::LogBehind { candidate: last, needed });
-        }
-
+        let refusal = self.vote_rejection_reason(from, origin, ballot.kind, last);
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
-            // A pre-vote promises nothing and resets no timer.
-            None if !ballot.kind.binds() => {}
-            None => {
-                if self.hard_state.voted_for.is_none() {
-                    let term = self.hard_state.term;
-                    self.events.push(Event::Voted { term, candidate: from });
-                }
-                self.hard_state.voted_for = Some(from);
-                self.voted_directory = origin.directory;
-                self.reset_election_timer();
-                self.await_election(ElectionWait::OtherCandidate, ballot.kind);
-            }
+            None if ballot.kind.binds() => self.cast_vote(from, origin, ballot.kind),
+            // A granted pre-vote promises nothing and resets no timer.
+            None => {}
         }
 
         // A node whose state machine lags lets the others campaign first. But this candidate's log
@@ -114,10 +105,22 @@ impl Node {
         self.send(from, Message::RequestVoteReply { ballot, granted: refusal.is_none() });
     }
 
-    /// Applies the two rules for a vote: the candidate's log is up-to-date, and this node has voted
-    /// for no other node in this term. Only the first rule applies to a pre-vote.
+    /// Gives this node's vote of the term to `candidate`, and gives the candidate time to win.
+    fn cast_vote(&mut self, candidate: NodeId, origin: Origin, kind: BallotKind) {
+        let is_first_request = self.hard_state.voted_for.is_none();
+        if is_first_request {
+            self.events.push(Event::Voted { term: self.hard_state.term, candidate });
+        }
+        self.hard_state.voted_for = Some(candidate);
+        self.voted_directory = origin.directory;
+        self.reset_election_timer();
+        self.await_election(ElectionWait::OtherCandidate, kind);
+    }
+
+    /// Why this node refuses a candidate whose log ends at `last`, or `None` if it grants the
+    /// request.
     fn vote_rejection_reason(
-        &self,
+        &mut self,
         from: NodeId,
         origin: Origin,
         kind: BallotKind,
@@ -130,14 +133,20 @@ impl Node {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
 
-        // The same candidate may get the vote again. But only its id is stored on disk, not its
-        // directory. So if this node restarts after its vote, it refuses every candidate of that
-        // term that names a directory.
+        // A node votes for one candidate in a term, and may repeat that vote. The disk stores only
+        // the candidate's id, so after a restart `voted_directory` is `None`. Then even the same
+        // candidate is refused, if it tells its directory.
         if kind.binds()
             && let Some(voted_for) = self.hard_state.voted_for
             && (voted_for, self.voted_directory) != (from, origin.directory)
         {
             return Some(VoteRefusal::AlreadyVoted { candidate: voted_for });
+        }
+
+        // The log must also reach the last entry that a peer has reported as committed. This check
+        // comes last, because it emits an event when it blocks an otherwise possible election.
+        if let Some(needed) = self.block_election_of(last) {
+            return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
         None
     }
@@ -177,7 +186,8 @@ impl Node {
         match &mut self.role {
             Role::PreCandidate(campaign) => campaign.record_vote(id),
             Role::Candidate(campaign) if self.outbox.is_durable(self.hard_state) => {
-                if !campaign.granted.contains(&id) {
+                let has_just_become_durable = !campaign.granted.contains(&id);
+                if has_just_become_durable {
                     // The outbox has held the requests back until this vote was durable. They leave
                     // only now, so the answers get a full election timeout from here.
                     let earliest = self.now.after(self.config.election_timeout);
@@ -201,9 +211,9 @@ impl Node {
         }
 
         let kind = campaign.ballot.kind;
-        // Even a majority does not elect this node if its log ends before a committed entry that a
-        // peer has reported. Those voters may run on old copies of their disks.
-        if self.block_election_of(self.log.last()).is_some() {
+        // Even a majority does not elect a log that lacks a committed entry. Those voters may run
+        // on old copies of their disks.
+        if self.block_own_election() {
             return;
         }
         match kind {
@@ -218,10 +228,10 @@ impl Node {
     /// Handles the caller's notice that the process of a peer has ended. If that was the leader,
     /// this node ends its stickiness, and campaigns before its election timeout is over.
     pub(super) fn on_peer_gone(&mut self, peer: NodeId) {
-        let follows = matches!(self.role, Role::Follower(_)) && self.leader() == Some(peer);
-        // If leases are on, the wait stays. A lease relies on the full election timeout, even if
-        // its holder has ended.
-        if !follows || self.config.lease_clock_drift_ppm.is_some() {
+        let was_leader = matches!(self.role, Role::Follower(_)) && self.leader() == Some(peer);
+        // A lease relies on the full election timeout, even if the leader that holds it has ended.
+        let uses_leases = self.config.lease_clock_drift_ppm.is_some();
+        if !was_leader || uses_leases {
             return;
         }
 

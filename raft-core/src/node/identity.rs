@@ -32,6 +32,14 @@ pub(super) struct PeerDisk {
     disk_epoch: DiskEpoch,
 }
 
+impl PeerDisk {
+    /// Whether this can be the disk of the node `id` with `directory`. An unknown directory matches
+    /// any other.
+    fn belongs_to(&self, id: NodeId, directory: Option<DirectoryId>) -> bool {
+        self.id == id && !ids_conflict(self.directory, directory)
+    }
+}
+
 impl Node {
     /// Feeds in a message, with the [`origin`](Self::origin) of its sender. The message may be
     /// late, repeated, out of order or nonsense. Read `now` as for [`step`](Self::step).
@@ -86,20 +94,28 @@ impl Node {
         if self.cluster.is_some() {
             return;
         }
-        let members = self.membership();
-        let last = self.log.last();
+        self.cluster = self.configurations.committed_cluster_id(self.commit_index);
 
-        // An only voter need not wait for a commit, because no other node can name the cluster
-        // first. But it must be sure that it is alone. A crash brings the other voters back if
-        // their removal is not durable, and a damaged log may have lost the entries that add them.
-        let is_alone = members.voters() == [self.config.id]
-            && !members.is_joint()
-            && self.configurations.current_index() <= self.log.durable_index()
-            && !self.config.joined
-            && last > LogPosition::ZERO
-            && last >= self.lost();
-        let own = if is_alone { members.cluster().or(self.config.directory) } else { None };
-        self.cluster = self.configurations.committed_cluster_id(self.commit_index).or(own);
+        // An only voter need not wait for a commit, because no other node can record an id first.
+        if self.cluster.is_none() && self.is_surely_only_voter() {
+            let recorded = self.membership().cluster();
+            self.cluster = recorded.or(self.config.directory);
+        }
+    }
+
+    /// Whether this node is the only voter, and its log can be trusted on that.
+    fn is_surely_only_voter(&self) -> bool {
+        let members = self.membership();
+        let is_only_voter = members.voters() == [self.config.id] && !members.is_joint();
+        // A crash brings the other voters back if their removal is not durable.
+        let is_durable = self.configurations.current_index() <= self.log.durable_index();
+        // A node that was added to an existing cluster does not choose that cluster's id.
+        let has_joined = self.config.joined;
+        // An empty log says nothing about the members, and a damaged log may have lost the entries
+        // that add other voters.
+        let last = self.log.last();
+        let has_whole_log = last > LogPosition::ZERO && last >= self.lost();
+        is_only_voter && is_durable && !has_joined && has_whole_log
     }
 
     /// Returns why the sender's identity rules out its message.
@@ -115,19 +131,26 @@ impl Node {
             return None;
         }
 
-        // The configuration has another directory for the sender's number. The sender may have
-        // replaced that member in entries that this log lacks, and then it knows the cluster's id.
-        // Like any server outside of the configuration, it may campaign and lead (thesis §4.1), so
-        // the messages of a candidate or a leader pass. Those of a voter or a follower never do,
-        // because they would count for the member that the configuration names.
-        let may_be_successor = origin.cluster == self.cluster.or(self.membership().cluster());
+        // The configuration records another directory for the sender's node id. The sender may have
+        // replaced that member, in entries that this log lacks. If so, it knows the cluster's id.
+        let own_cluster = self.cluster.or(self.membership().cluster());
+        let may_be_replacement = origin.cluster == own_cluster;
         match envelope.message {
+            // These come from a candidate or a leader. Like any server outside of the
+            // configuration, a replacement may campaign and lead (thesis §4.1).
             Message::RequestVote { .. }
             | Message::AppendEntries { .. }
             | Message::ReadIndexReply { .. }
             | Message::InstallSnapshot { .. }
             | Message::SnapshotChunk { .. }
-            | Message::TimeoutNow => (!may_be_successor).then_some(Ignored::OtherDirectory),
+            | Message::TimeoutNow => {
+                if may_be_replacement {
+                    None
+                } else {
+                    Some(Ignored::OtherDirectory)
+                }
+            }
+            // These come from a voter or a follower, and would count for the recorded member.
             Message::RequestVoteReply { .. }
             | Message::AppendEntriesReply { .. }
             | Message::ReadIndex { .. }
@@ -135,23 +158,29 @@ impl Node {
         }
     }
 
-    /// Whether this node may answer a request for its vote. As a rule, its own log must show that
-    /// the member with its number is this node. Otherwise a candidate whose configuration names no
-    /// directory would count the vote for the node that had this number before.
+    /// Whether this node may answer a request for its vote.
+    ///
+    /// Another node may have had this node's id before. A candidate whose configuration records no
+    /// directories would count the vote for that earlier node. So a node votes only if its own log
+    /// shows that it is the member with its id.
     pub(super) fn may_vote(&self, candidate: Origin) -> bool {
-        // The exception is a damaged log, which may have lost the entry that names this node. Such
-        // a node may still answer a candidate that knows the cluster's id: that candidate's log
-        // names directories, so it can tell whose vote this is.
-        let is_degraded = self.log.last() < self.lost_in(candidate.cluster);
-        self.configurations.matches_node_identity(&self.config)
-            || (is_degraded && candidate.cluster.is_some())
+        if self.configurations.matches_node_identity(&self.config) {
+            return true;
+        }
+        // A damaged log may have lost the entry that records this node's directory. The node may
+        // still answer a candidate that knows the cluster's id. Such a candidate's log records
+        // directories, so the candidate can tell whose vote this is.
+        let lacks_lost_entries = self.log.last() < self.lost_in(candidate.cluster);
+        lacks_lost_entries && candidate.cluster.is_some()
     }
 
-    /// The highest disk epoch that this node has heard of the sender's directory.
+    /// The highest disk epoch that this node has heard from the sender's directory, or the lowest
+    /// possible epoch if it has heard none.
     pub(super) fn disk_epoch_of(&self, from: NodeId, origin: Origin) -> DiskEpoch {
-        let is_senders =
-            |it: &&PeerDisk| it.id == from && !ids_conflict(it.directory, origin.directory);
-        self.disks.iter().find(is_senders).map_or(DiskEpoch::default(), |it| it.disk_epoch)
+        match self.disks.iter().find(|disk| disk.belongs_to(from, origin.directory)) {
+            Some(known) => known.disk_epoch,
+            None => DiskEpoch::default(),
+        }
     }
 
     /// Notes the directory and the disk epoch of a peer. If either has changed, what the peer has
@@ -163,48 +192,55 @@ impl Node {
         disk_epoch: DiskEpoch,
     ) {
         let disk = PeerDisk { id: from, directory: origin.directory, disk_epoch };
-        let is_same = |it: &&mut PeerDisk| {
-            (it.id, it.disk_epoch) == (from, disk_epoch)
-                && !ids_conflict(it.directory, disk.directory)
-        };
-        if let Some(known) = self.disks.iter_mut().find(is_same) {
-            known.directory = known.directory.or(disk.directory);
+        let known = self.disks.iter_mut().find(|known| known.belongs_to(from, disk.directory));
+        if let Some(known) = known
+            && known.disk_epoch == disk_epoch
+        {
+            // The disk is unchanged, but this may be the first message that tells its directory.
+            if known.directory.is_none() {
+                known.directory = disk.directory;
+            }
             return;
         }
 
-        // A sender that is not the member with its number must not reset that member's progress.
+        // If the configuration records another directory, the sender is not the member, and must
+        // not reset the member's progress.
         if self.membership().has_other_directory(from, disk.directory) {
             return;
         }
 
-        // Only members and a leader's peers are tracked, which bounds the list. A leader's peers
-        // include nodes that are about to leave. It still counts their acknowledgements, because
-        // the entry that removes them may be truncated.
-        let is_tracked = self.membership().contains(from)
-            || matches!(&self.role, Role::Leader(leader) if leader.peer(from).is_some());
-        match self.disks.iter_mut().find(|it| it.id == from) {
-            Some(known) => *known = disk,
-            None if is_tracked => {
-                self.disks.push(disk);
-                return;
-            }
-            None => return,
+        if let Some(former) = self.disks.iter_mut().find(|known| known.id == from) {
+            *former = disk;
+            self.events.push(Event::DiskEpochChanged { peer: from, disk_epoch });
+            self.reset_progress(from);
+        } else if self.should_track_disk_of(from) {
+            self.disks.push(disk);
         }
-        self.events.push(Event::DiskEpochChanged { peer: from, disk_epoch });
-        self.reset_progress(from);
     }
 
-    /// Forgets each peer's disk for which the configuration names another directory, and what that
-    /// disk has acknowledged. It is not the disk of the member with that number.
+    /// Only members and a leader's peers are tracked, which bounds `disks`. A leader's peers
+    /// include nodes that are being removed. Their acknowledgements still matter, because the entry
+    /// that removes them may be truncated.
+    fn should_track_disk_of(&self, id: NodeId) -> bool {
+        self.membership().contains(id)
+            || matches!(&self.role, Role::Leader(leader) if leader.peer(id).is_some())
+    }
+
+    /// Forgets the disks of peers that were replaced, and what those peers have acknowledged. A
+    /// peer was replaced if the configuration records another directory for its node id.
     pub(super) fn reset_replaced_peers(&mut self) {
-        let is_replaced =
-            |node: &Self, it: &PeerDisk| node.membership().has_other_directory(it.id, it.directory);
-        while let Some(index) = self.disks.iter().position(|it| is_replaced(self, it)) {
-            let id = self.disks.remove(index).id;
-            self.reset_progress(id);
+        while let Some(place) = self.find_replaced_disk() {
+            let replaced = self.disks.remove(place);
+            self.reset_progress(replaced.id);
         }
     }
 
+    fn find_replaced_disk(&self) -> Option<usize> {
+        let members = self.membership();
+        self.disks.iter().position(|disk| members.has_other_directory(disk.id, disk.directory))
+    }
+
+    /// On a leader: forgets what the peer has acknowledged, and probes its log again.
     fn reset_progress(&mut self, id: NodeId) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(id)

@@ -41,10 +41,12 @@ impl Node {
         if term > self.hard_state.term {
             self.become_follower(term);
         }
-        if matches!(message, Message::AppendEntries { .. } | Message::InstallSnapshot { .. }) {
+        let is_from_leader =
+            matches!(message, Message::AppendEntries { .. } | Message::InstallSnapshot { .. });
+        if is_from_leader && self.cluster.is_none() {
             // A node that takes entries from a leader belongs to that leader's cluster, even before
             // its log has the entry that records the cluster's id.
-            self.cluster = self.cluster.or(origin.cluster);
+            self.cluster = origin.cluster;
         }
 
         match message {
@@ -129,8 +131,9 @@ impl Node {
             // not look like an answer to a request of that term. Each term numbers its rounds of
             // heartbeats from 1, so the reply names round 0 instead of the request's round.
             Message::AppendEntries { .. } | Message::InstallSnapshot { .. } => {
-                let (round, prev, hint) = (Round(0), LogIndex(0), LogPosition::ZERO);
-                let outcome = AppendOutcome::Refused { prev, hint };
+                let round = Round(0);
+                // Only the term of this refusal matters, so it names no entry.
+                let outcome = AppendOutcome::Refused { prev: LogIndex(0), hint: LogPosition::ZERO };
                 self.send(from, Message::AppendEntriesReply { round, outcome });
             }
             // The content of a snapshot does not depend on the term.

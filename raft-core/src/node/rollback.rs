@@ -52,14 +52,15 @@ impl CompactedTerms {
         while index < to
             && let Some(term) = log.term_at(index)
         {
-            if self.0.back().is_none_or(|first| first.term != term) {
+            let last_recorded_term = self.0.back().map(|first| first.term);
+            if last_recorded_term != Some(term) {
                 self.0.push_back(LogPosition::new(term, index));
             }
             if self.0.len() > COMPACTED_TERMS_MAX {
                 self.0.pop_front();
             }
-            // Skip to the first entry of the next term.
-            index = log.find_conflict_by_term(to, term).index.next();
+            let last_of_term = log.find_conflict_by_term(to, term);
+            index = last_of_term.index.next();
         }
     }
 
@@ -74,11 +75,11 @@ impl Node {
     /// other node keeps the greatest position for elections, so a late report changes nothing.
     pub(super) fn track_peer_commit(&mut self, peer: NodeId, origin: Origin) {
         let Some((position, timestamp)) = origin.committed else { return };
-        if !self.shares_lineage_with(peer, origin) {
+        if !self.is_in_same_cluster(peer, origin) {
             return;
         }
         if matches!(self.role, Role::Leader(_)) {
-            return self.confront_if_diverged(peer, position, timestamp);
+            return self.send_proof_if_diverged(peer, position, timestamp);
         }
         if self.peer_commit.is_none_or(|known| position > known.position) {
             self.peer_commit = Some(PeerCommit { peer, position });
@@ -89,9 +90,9 @@ impl Node {
     /// leader made the report. If the leader's log has the reported entry, the report is no longer
     /// needed. If it does not, it is too late, and the report would only block the next election.
     pub(super) fn forget_overruled_report(&mut self, leader: NodeId) {
-        if self.peer_commit.is_some_and(|report| report.peer != leader)
-            && self.log.term_at(self.commit_index) == Some(self.hard_state.term)
-        {
+        let Some(report) = self.peer_commit else { return };
+        let has_commit_in_term = self.log.term_at(self.commit_index) == Some(self.hard_state.term);
+        if report.peer != leader && has_commit_in_term {
             self.peer_commit = None;
         }
     }
@@ -103,14 +104,14 @@ impl Node {
     /// Ordinary replication may never send such a proof. The leader's log may end before the peer's
     /// begins, the two may seem to match, or the peer may need a snapshot, which would erase its
     /// entries.
-    fn confront_if_diverged(&mut self, peer: NodeId, theirs: LogPosition, timestamp: Timestamp) {
+    fn send_proof_if_diverged(&mut self, peer: NodeId, theirs: LogPosition, timestamp: Timestamp) {
         let Some((prev, entries)) = self.proof_of_divergence(theirs, timestamp) else { return };
         let Role::Leader(leader) = &mut self.role else { return };
         let round = leader.round;
         let commit = self.commit_index;
-        if let Some(progress) = leader.peer_mut(peer)
-            && progress.confronted < round
-        {
+        let Some(progress) = leader.peer_mut(peer) else { return };
+        let round_of_last_proof = progress.confronted;
+        if round_of_last_proof < round {
             progress.confronted = round;
             self.send(peer, Message::AppendEntries { prev, entries, commit, round });
         }
@@ -123,12 +124,16 @@ impl Node {
         theirs: LogPosition,
         timestamp: Timestamp,
     ) -> Option<(LogPosition, Entries)> {
-        let own_at = |index| Some(LogPosition::new(self.committed_term_at(index)?, index));
-
         // If the terms contradict each other, a position without entries is proof enough.
         if self.contradicts_commit(theirs) {
-            let own = own_at(theirs.index.min(self.commit_index));
-            return Some((own.unwrap_or(self.log.base()), Entries::default()));
+            let disputed = theirs.index.min(self.commit_index);
+            let prev = match self.known_term_at(disputed) {
+                Some(term) => LogPosition::new(term, disputed),
+                // The entry is compacted and its term forgotten. The peer's entry has a higher term
+                // than the base, which comes later, so the base is proof too.
+                None => self.log.base(),
+            };
+            return Some((prev, Entries::default()));
         }
 
         // A twin has the same position, so only the entry itself shows the difference.
@@ -137,7 +142,9 @@ impl Node {
         if !is_twin {
             return None;
         }
-        Some((own_at(own.index.prev())?, Entries::from_iter([own.clone()])))
+        let prev_index = own.index.prev();
+        let prev = LogPosition::new(self.known_term_at(prev_index)?, prev_index);
+        Some((prev, Entries::from_iter([own.clone()])))
     }
 
     /// The first leader whose log has contradicted this node's committed entries, which only disks
@@ -150,21 +157,28 @@ impl Node {
     }
 
     pub(super) fn report_contradiction(&mut self, leader: NodeId) {
-        self.contradicted_by.get_or_insert(leader);
+        if self.contradicted_by.is_none() {
+            self.contradicted_by = Some(leader);
+        }
         self.report_ignored_input(Some(leader), Ignored::ContradictsCommit);
     }
 
     /// Whether the peer's log is of the same cluster as this one. The terms and indexes of one
     /// cluster mean nothing in another.
-    ///
-    /// After a restart, either node may have the cluster's id in its log, and not know yet that it
-    /// is committed. So this node falls back on the id in its configuration. And a peer that tells
-    /// no id passes if the configuration names its data directory.
-    fn shares_lineage_with(&self, peer: NodeId, origin: Origin) -> bool {
+    fn is_in_same_cluster(&self, peer: NodeId, origin: Origin) -> bool {
+        // After a restart, a node may have the cluster's id in its log, and not know yet that the
+        // entry is committed. If that is this node, it uses the id in its configuration.
         let members = self.membership();
-        let is_named = origin.directory.is_some() && origin.directory == members.directory(peer);
-        origin.cluster == self.cluster.or(members.cluster())
-            || (origin.cluster.is_none() && is_named)
+        let own_cluster = self.cluster.or(members.cluster());
+        if origin.cluster == own_cluster {
+            return true;
+        }
+
+        // A peer in that state tells no cluster id. It is recognized by the random id of its data
+        // directory, if the configuration records that id for it.
+        let has_recorded_directory =
+            origin.directory.is_some() && origin.directory == members.directory(peer);
+        origin.cluster.is_none() && has_recorded_directory
     }
 
     /// Applies the first rule to a log that ends at `last`, and that could otherwise be elected. If
@@ -176,7 +190,8 @@ impl Node {
         }
         // An only voter is exempt. No other node could lead, and its operator may have accepted
         // the loss.
-        if self.membership().is_quorum(|id| id == self.config.id) {
+        let is_only_voter = self.membership().is_quorum(|id| id == self.config.id);
+        if is_only_voter {
             return None;
         }
         self.events.push(Event::ElectionBlocked { peer, committed: position });
@@ -190,39 +205,43 @@ impl Node {
             // An entry after the commit index cannot have a lower term than the last committed one.
             return self.can_never_commit(position);
         }
-        match self.committed_term_at(position.index) {
+        match self.known_term_at(position.index) {
             Some(term) => term != position.term,
             // The entry is compacted and its term forgotten, but that was at most the base's term.
             None => position.term > self.log.base().term,
         }
     }
 
-    fn committed_term_at(&self, index: LogIndex) -> Option<Term> {
+    fn known_term_at(&self, index: LogIndex) -> Option<Term> {
         self.log.term_at(index).or_else(|| self.compacted_terms.term_at(index))
     }
 
     /// Whether a leader's entries, which follow on `prev`, show that its log has diverged from this
     /// one.
     pub(super) fn is_contradicted_by(&self, prev: LogPosition, entries: &[Entry]) -> bool {
-        // Entries after this log's end need no check. They have no twins here, and their terms are
-        // at least that of the last position that is checked.
+        if self.contradicts_commit(prev) {
+            return true;
+        }
+        // Entries after this log's end need no check. They can have no twins here. And terms never
+        // fall, so their terms are high enough if that of the position before them is.
         let last = self.log.last().index;
-        let differs =
-            |entry: &Entry| self.contradicts_commit(entry.position()) || self.has_twin_of(entry);
-        self.contradicts_commit(prev)
-            || entries.iter().take_while(|it| it.index <= last).any(differs)
+        let mut overlap = entries.iter().take_while(|entry| entry.index <= last);
+        overlap.any(|entry| self.contradicts_commit(entry.position()) || self.has_twin_of(entry))
     }
 
     /// Whether this log has another entry at the same position. Old copies of disks have forgotten
     /// their votes, so they can elect a second leader of a term.
     fn has_twin_of(&self, entry: &Entry) -> bool {
-        let Some(own) = self.log.get(entry.index).filter(|own| own.term == entry.term) else {
+        let Some(own) = self.log.get(entry.index) else { return false };
+        if own.term != entry.term {
             return false;
-        };
-        // An earlier release may have stored less of a configuration, so two copies of one such
-        // entry can differ. Unless one entry is a command, only the timestamps are compared.
+        }
+        if own.timestamp != entry.timestamp {
+            return true;
+        }
+        // An earlier release may have stored fewer fields of a configuration, so two copies of the
+        // same configuration entry can differ. Contents are compared only if one is a command.
         let has_command = |it: &Entry| matches!(it.payload, Payload::Command(_));
-        let is_comparable = has_command(own) || has_command(entry);
-        own.timestamp != entry.timestamp || (is_comparable && own != entry)
+        (has_command(own) || has_command(entry)) && own != entry
     }
 }

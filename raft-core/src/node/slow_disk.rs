@@ -89,12 +89,15 @@ impl Node {
         let timeout = self.config.election_timeout;
 
         self.former_commit_time = self.former_commit_latency() / 2;
-        if took.saturating_mul(FAR_QUICKER) < estimate.get() {
+        let slowness_has_ended = took.saturating_mul(FAR_QUICKER) < estimate.get();
+        if slowness_has_ended {
+            // The estimate starts again. Its old value is kept, in case this commit was only lucky.
             self.former_commit_time = self.former_commit_time.max(estimate.get());
             estimate = Estimate::default();
         }
 
-        if took >= estimate.get() / 2 {
+        let confirms_estimate = took >= estimate.get() / 2;
+        if confirms_estimate {
             self.commit_time_expiry = self.now.after(timeout.saturating_mul(MEMORY_TIMEOUTS));
         }
         estimate.record(took, Decay::Slow, timeout);
@@ -109,7 +112,8 @@ impl Node {
     /// most two seconds. Each further commit halves that value.
     #[must_use]
     pub fn is_disk_overtaken(&self, now: Instant) -> bool {
-        self.overtaken.is_some_and(|it| now >= it.since.after(self.disk_timeout()))
+        let Some(Overtaken { since, .. }) = self.overtaken else { return false };
+        now >= since.after(self.disk_timeout())
     }
 
     /// The time that the disk has to reach its goal.
@@ -118,8 +122,8 @@ impl Node {
     /// That must depose no leader, so the former latency still counts. But it counts for at most
     /// `STALL_GRACE`, because the slowness may really have ended, and this disk may hang.
     fn disk_timeout(&self) -> Duration {
-        let former = self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS);
-        self.catch_up_timeout().max(former.min(STALL_GRACE))
+        let former_timeout = self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS);
+        self.catch_up_timeout().max(former_timeout.min(STALL_GRACE))
     }
 
     /// The time in which a node that keeps up stores what the others have.
@@ -131,8 +135,10 @@ impl Node {
     /// entries. Call this when the commit index or the durable index has risen.
     pub(super) fn compare_disk_with_commit(&mut self) {
         let durable = self.log.durable_index();
-        if self.overtaken.is_some_and(|it| durable < it.goal) {
-            return;
+        if let Some(Overtaken { goal, .. }) = self.overtaken
+            && durable < goal
+        {
+            return; // The current goal stays until the disk reaches it.
         }
         if durable >= self.commit_index {
             self.overtaken = None;
@@ -140,7 +146,9 @@ impl Node {
         }
 
         let grace_ends = match self.overtaken {
+            // The disk has reached the last goal too late, so it gets no new grace.
             Some(missed) if self.is_disk_overtaken(self.now) => missed.grace_ends,
+            // The disk has reached the last goal in time, or had none.
             _ => self.now.after(STALL_GRACE),
         };
         self.overtaken = Some(Overtaken { goal: self.commit_index, since: self.now, grace_ends });

@@ -27,8 +27,11 @@ impl Node {
     /// If leases are on: a lease is made of nothing but time.
     pub fn normalize_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
-        let passed = passed.map_or(Alarm::ORIGIN, Alarm::fires_at);
-        let normalizer = TimeNormalizer { passed };
+        let expired_up_to = match passed {
+            Some(alarm) => alarm.fires_at(),
+            None => Alarm::ORIGIN,
+        };
+        let normalizer = TimeNormalizer { passed: expired_up_to };
         let timeout = self.config.election_timeout;
 
         self.now = Alarm::ORIGIN;

@@ -22,6 +22,9 @@ use crate::progress::Progress;
 use crate::refusal::TransferRefusal;
 use crate::types::{Instant, NodeId};
 
+/// The preference of a peer that the caller does not want as the leader; see `note_preference`.
+pub(super) const UNWANTED: u16 = 0;
+
 impl Node {
     /// Begins a transfer to `to`, or to the best successor if that is `None`. Returns the target.
     pub(super) fn start_transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferRefusal> {
@@ -32,13 +35,15 @@ impl Node {
             return Err(TransferRefusal::InFlight { to: transfer.to });
         }
 
-        let target = match to {
+        let peer = match to {
             Some(id) if id == self.config.id => return Err(TransferRefusal::AlreadyLeads),
             Some(id) if !self.membership().is_voter(id) => return Err(TransferRefusal::NotAVoter),
-            Some(id) => leader.peer(id).filter(|peer| self.can_take_over(leader, peer)),
-            None => self.best_successor(leader),
+            Some(id) => match leader.peer(id) {
+                Some(peer) if self.can_take_over(leader, peer) => peer,
+                _ => return Err(TransferRefusal::NotAlive),
+            },
+            None => self.best_successor(leader).ok_or(TransferRefusal::NotAlive)?,
         };
-        let peer = target.ok_or(TransferRefusal::NotAlive)?;
         let to = peer.id;
         if let Some(applied) = self.lagging_peer_applied_index(peer) {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
@@ -78,13 +83,14 @@ impl Node {
     fn best_successor<'a>(&self, leader: &'a Leader) -> Option<&'a Progress> {
         let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
         let rank = |peer: &Progress| {
-            let is_loaded = self.lagging_peer_applied_index(peer).is_none();
-            let is_wanted = peer.preference > Some(0) && peer.match_index >= self.commit_index;
-            // The log comes before a higher preference, because a shorter one may get no votes.
-            (is_loaded, is_wanted, peer.match_index, peer.preference)
+            let is_loading = self.lagging_peer_applied_index(peer).is_some();
+            let is_wanted = matches!(peer.preference, Some(preference) if preference != UNWANTED);
+            let has_all_committed = peer.match_index >= self.commit_index;
+            // The log comes before a higher preference, because a shorter log may get no votes.
+            (!is_loading, is_wanted && has_all_committed, peer.match_index, peer.preference)
         };
-        // The first of equals wins, so that the same inputs give the same outputs.
-        able.reduce(|a, b| if rank(b) > rank(a) { b } else { a })
+        // Of peers with equal ranks the first wins, whereas `max_by_key` would take the last.
+        able.reduce(|best, peer| if rank(peer) > rank(best) { peer } else { best })
     }
 
     /// Whether the peer is a voter that has answered lately.
@@ -128,9 +134,9 @@ impl Node {
 
     /// Ends a transfer whose target did not take over in time.
     pub(super) fn abort_transfer(&mut self) {
-        if let Role::Leader(leader) = &mut self.role
-            && let Some(LeadershipTransfer { to, .. }) = leader.transfer.take()
-        {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if let Some(LeadershipTransfer { to, .. }) = leader.transfer {
+            leader.transfer = None;
             self.events.push(Event::TransferFailed { to });
         }
     }
@@ -157,34 +163,42 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return;
         };
-        if let Some(peer) = self.best_successor(leader)
-            && peer.match_index >= self.commit_index
-            && self.lagging_peer_applied_index(peer).is_none()
-        {
-            let to = peer.id;
-            self.events.push(Event::TransferStarted { to });
-            self.send(to, Message::TimeoutNow);
+        if let Some(peer) = self.best_successor(leader) {
+            let has_all_committed = peer.match_index >= self.commit_index;
+            let is_loading = self.lagging_peer_applied_index(peer).is_some();
+            if has_all_committed && !is_loading {
+                let to = peer.id;
+                self.events.push(Event::TransferStarted { to });
+                self.send(to, Message::TimeoutNow);
+            }
         }
         self.become_follower(self.hard_state.term);
     }
 
     /// Handles the leader's request to take over.
     pub(super) fn on_timeout_now(&mut self, from: NodeId) {
-        let why = match &self.role {
-            Role::Leader(_) | Role::Candidate(_) => Ignored::StaleReply,
-            Role::Follower(_) if self.leader().is_some_and(|leader| leader != from) => {
-                Ignored::SecondLeader
-            }
-            Role::Follower(_) | Role::PreCandidate(_)
-                if !self.may_campaign() || !self.is_state_machine_caught_up() =>
-            {
-                Ignored::CannotLead
-            }
-            Role::Follower(_) | Role::PreCandidate(_) => {
-                self.become_candidate(BallotKind::Transfer);
-                return self.request_votes();
-            }
-        };
-        self.report_ignored_input(Some(from), why);
+        if let Some(why) = self.reason_not_to_take_over(from) {
+            return self.report_ignored_input(Some(from), why);
+        }
+        self.become_candidate(BallotKind::Transfer);
+        self.request_votes();
+    }
+
+    fn reason_not_to_take_over(&self, from: NodeId) -> Option<Ignored> {
+        // This node leads or has started an election already, so the request is out of date.
+        if matches!(self.role, Role::Leader(_) | Role::Candidate(_)) {
+            return Some(Ignored::StaleReply);
+        }
+        // A term has one leader, and only that leader can hand over.
+        if let Some(leader) = self.leader()
+            && leader != from
+        {
+            return Some(Ignored::SecondLeader);
+        }
+        let is_loading = !self.is_state_machine_caught_up();
+        if !self.may_campaign() || is_loading {
+            return Some(Ignored::CannotLead);
+        }
+        None
     }
 }
