@@ -1,5 +1,5 @@
-//! Shared runs of entries. The log, the messages to all followers, the write to the disk and the
-//! state machine use the same copy.
+//! Shared runs of entries. A *run* is an immutable batch of consecutive log entries. The log, the
+//! messages to all followers, the write to the disk and the state machine use the same copy of it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,15 +12,16 @@ use crate::entry::Entry;
 /// whole run stays in memory as long as any part of it is in use.
 #[derive(Clone, Default)]
 pub struct Entries {
-    /// The allocation, of which this run is the part `start..end`. It is `None` in the empty run of
-    /// a heartbeat, so that heartbeats touch no reference count.
+    /// The shared allocation. This run is its part `start..end`. An empty run, as in a heartbeat,
+    /// may have `None` here, so that heartbeats touch no reference count.
     shared: Option<Arc<[Entry]>>,
     start: usize,
     end: usize,
 }
 
 impl Entries {
-    /// A part of the run. `range` counts from 0 like that of a slice, and holds no log indexes.
+    /// A part of the run. `range` has places in the run, counted from 0 as in a slice, and not log
+    /// indexes.
     ///
     /// # Panics
     /// If `range` is reversed, or ends beyond the run.

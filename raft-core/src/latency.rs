@@ -7,9 +7,9 @@ use core::time::Duration;
 
 use crate::types::Instant;
 
-/// One sample raises an estimate to at most this many election timeouts, or to twice the estimate
-/// if that is more. The rise is limited because a single late answer may come from a hang that is
-/// already over.
+/// Limits how far one sample raises an estimate, because a single late answer may come from a hang
+/// that is already over. A low estimate can jump to this many election timeouts. From there on it
+/// can at most double with each sample.
 const FIRST_RISE_TIMEOUTS: u32 = 4;
 
 /// No estimate exceeds this many election timeouts.
@@ -29,6 +29,7 @@ pub(crate) enum Decay {
 pub(crate) struct Estimate(Duration);
 
 impl Estimate {
+    /// An estimate of `latency`, or the highest allowed estimate if that is lower.
     pub(crate) fn new(latency: Duration, election_timeout: Duration) -> Self {
         Self(latency.min(election_timeout.saturating_mul(ESTIMATE_TIMEOUTS_MAX)))
     }
@@ -59,7 +60,8 @@ impl Estimate {
 pub(crate) struct Stopwatch {
     /// The goal that is being timed, and when the timing began.
     running: Option<(u64, Instant)>,
-    /// The owner records the samples here: `stop_at` only returns them.
+    /// The stopwatch never changes this itself. Its owner takes a sample from `stop_at`, and
+    /// decides how to record it here.
     pub(crate) estimate: Estimate,
 }
 
@@ -75,8 +77,8 @@ impl Stopwatch {
         }
     }
 
-    /// If the number has `reached` the goal, stops and returns the time that it took. Otherwise the
-    /// stopwatch keeps running.
+    /// `reached` is the current value of the rising number. If it is at least the goal, this stops
+    /// the stopwatch and returns the time taken. Otherwise the stopwatch keeps running.
     pub(crate) fn stop_at(&mut self, reached: u64, now: Instant) -> Option<Duration> {
         let (goal, since) = self.running?;
         if reached < goal {

@@ -5,19 +5,19 @@
 //! the state machine share without a copy. Entries that are appended one by one collect in the
 //! *tail*. To *seal* the tail is to turn it into a run, which must happen before it is shared.
 //!
-//! For limits in bytes, think of all entries as laid end to end, since this `Log` was created. An
-//! *offset* is a place in that sequence. The size of a range of entries is the difference of two
-//! offsets, so byte counts cannot drift with truncations and compactions.
+//! Several limits are in bytes. To count bytes, think of all entries since the creation of this
+//! `Log` as laid end to end. An *offset* is a number of bytes into that sequence. The size of a
+//! range of entries is the difference of two offsets, so a compaction need not adjust any count.
 //!
 //! The log does no I/O. The node takes the changes with `take_unwritten`, and hands them to its
 //! storage as a *write*. When the storage confirms the write, the node calls `set_durable_index`.
 //!
 //! Invariants, checked by [`Log::check_invariants`]:
 //! - Indexes are contiguous from `base.index + 1`, and terms never fall.
-//! - `durable ≤ written ≤ last`. These are the ends of the entries on disk, of those handed out in
-//!   a write, and of all entries.
-//! - `durable` refers to the current entries. A truncation lowers it, although the disk still holds
-//!   the removed ones.
+//! - `durable ≤ written ≤ last`. The entries up to `durable` are on disk, and those up to `written`
+//!   have been handed out in a write.
+//! - A truncation lowers `durable` at once. The disk still holds the removed entries then, but not
+//!   the entries that will replace them.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -49,7 +49,7 @@ pub(crate) struct Log {
     last: LogPosition,
     /// Entries up to here have been handed out in a write.
     written: LogIndex,
-    /// The first index that the next write must remove from the disk.
+    /// If a truncation has yet to reach the disk: the first index that the next write must remove.
     truncated: Option<LogIndex>,
     /// Entries up to here are on the disk.
     durable: LogIndex,
@@ -90,7 +90,7 @@ impl Run {
 /// How a run of entries from a leader fits into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AppendMatch {
-    /// How many of them the log already has.
+    /// How many of those entries, counted from the first, the log already has.
     pub(crate) known: usize,
     /// The first index at which the log has an entry of another term, if any.
     pub(crate) conflict: Option<LogIndex>,
@@ -116,8 +116,8 @@ impl Log {
             durable: base.index,
         };
 
-        // A compaction frees whole runs, and copies what remains of the run that it cuts. Short
-        // runs keep that copy small.
+        // The entries are split into short runs. A compaction that ends within a run copies the
+        // rest of that run, and short runs keep the copy small.
         let mut entries = entries.into_iter().peekable();
         while entries.peek().is_some() {
             log.append_batch(entries.by_ref().take(RESTORED_RUN_MAX).collect());
@@ -308,7 +308,8 @@ impl Log {
         }
         self.last = self.last_entry().map_or(self.base, Entry::position);
 
-        // The disk needs a truncation only for entries that a write has handed out.
+        // The disk needs a truncation only for entries that a write has handed out. If an earlier
+        // truncation is still pending, the lower index covers both.
         if from <= self.written {
             self.written = from.prev();
             self.truncated = Some(self.truncated.map_or(from, |earlier| earlier.min(from)));
@@ -325,6 +326,8 @@ impl Log {
         let (base, timestamp) = (entry.position(), entry.timestamp);
 
         self.base_end = self.end_offset_of(to);
+        // The runs before the one that holds `to` go entirely. That run loses its entries up to
+        // `to`.
         self.runs.drain(..self.find_run_containing(to));
         if let Some(run) = self.runs.front_mut() {
             let gone = index_distance(run.first, to) + 1;
@@ -342,9 +345,10 @@ impl Log {
 
     /// Replaces the whole log by a snapshot that ends at `base` (§7), and is not on disk yet.
     ///
-    /// The old log agrees with the snapshot up to `agreed`. What was durable of that part still
-    /// counts as durable, because after a crash the storage finds either the old log or the
-    /// snapshot. So `durable` lies before the base until the snapshot is stored.
+    /// `agreed` is the index up to which the old log agrees with the snapshot. After a crash the
+    /// storage finds either the old log or the snapshot, and both cover that part. So as much of
+    /// that part as was durable stays durable, and `durable` lies before the new base until the
+    /// snapshot is stored.
     pub(crate) fn reset(&mut self, base: LogPosition, timestamp: Timestamp, agreed: LogIndex) {
         debug_assert!(base.index >= self.last().index || !self.contains(base));
         self.seal_tail();
@@ -358,8 +362,8 @@ impl Log {
         self.durable = self.durable.min(agreed);
     }
 
-    /// The index up to which entries can be compacted, so that the remaining ones up to `to` have
-    /// at most `bytes_max` bytes.
+    /// How far to compact, so that at most `bytes_max` bytes remain of the entries up to `to`.
+    /// Returns the index of the last entry to remove.
     pub(crate) fn compaction_limit(&self, to: LogIndex, bytes_max: u64) -> LogIndex {
         // Every entry that begins before this offset has to go.
         let keep_from = self.end_offset_of(to).saturating_sub(bytes_max);
@@ -380,7 +384,8 @@ impl Log {
         gone.min(to)
     }
 
-    /// Takes the changes that no write has handed out yet: the truncation, then the entries.
+    /// Takes the changes that no write has handed out yet: the index from which the disk must
+    /// remove its entries, if any, and the entries to append after that.
     pub(crate) fn take_unwritten(&mut self) -> (Option<LogIndex>, Entries) {
         self.seal_tail();
         let last = self.last().index;
@@ -400,8 +405,9 @@ impl Log {
         self.durable = self.durable.max(index);
     }
 
-    /// The entries from `from` to `to`, as many as fit into `bytes_max`, but at least one if there
-    /// is one. They come as one run, copied only if the log has them in several.
+    /// The entries from `from` to `to`, both included, as many as fit into `bytes_max`. The first
+    /// entry is returned even if it alone is too large. The entries are copied only if they lie in
+    /// several runs.
     #[inline]
     pub(crate) fn slice(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
         match self.last_batch_if_exact_range(from, to, bytes_max) {
@@ -526,8 +532,9 @@ impl Log {
         run.end - total_bytes(&run.entries[index_distance(run.first, index) + 1..])
     }
 
-    /// Hashes the state that callers can observe. That excludes how the entries are divided into
-    /// runs, and the offsets, of which only differences are ever used.
+    /// Hashes the state that callers can observe, so that a model checker can recognize equal logs.
+    /// That excludes how the entries are divided into runs. It also excludes the offsets, because
+    /// only their differences are ever used.
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
         let Self {
             base,

@@ -17,8 +17,9 @@
 //! | `quiescence` | idle groups that need no heartbeats |
 //! | `invariants`, `fingerprint`, `time_abstraction` | support for tests and model checkers |
 //!
-//! A *boot* is one run of a node, from [`Node::new`] until it stops. A *directory* is the random id
-//! of a node's data directory, which tells a member from an earlier one with the same [`NodeId`].
+//! The *caller*, or *driver*, is the code that owns a node, and does its I/O. A *boot* lasts from
+//! [`Node::new`] until the node stops. A *directory* is the random id of a node's data directory.
+//! It tells a member from an earlier member that had the same [`NodeId`] and another disk.
 
 mod apply_lag;
 mod backoff;
@@ -92,8 +93,8 @@ use crate::write::HardState;
 /// [One table](crate#the-methods-of-a-node) says which methods a driver needs.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// The configuration in effect. The caller may have [stretched](Self::stretch_timeouts) its
-    /// timeouts.
+    /// The settings in effect. The caller may have [stretched](Self::stretch_timeouts) the timeouts
+    /// in them.
     config: Config,
     /// The timeouts as they were configured, before any stretching.
     configured: Timeouts,
@@ -115,43 +116,52 @@ pub struct Node {
     /// The state machine has reported the entries up to this index as applied.
     applied: LogIndex,
 
-    /// When the election timeout expires. `backoff` and `campaigns_from` can delay the campaign.
+    /// When the election timeout expires. The campaign can begin later than that, because of
+    /// `backoff` and `campaigns_from`.
     election_deadline: Instant,
-    /// The measured latencies of votes, by which a slow election gets more time.
+    /// How long votes have taken lately. If they are slow, an election gets more time.
     backoff: ElectionBackoff,
     /// Estimates the commit latency: the time from handing out the write of an entry to its commit.
+    /// A leader judges by this latency whether its own disk is too slow.
     commit_time: Stopwatch,
-    /// A very quick commit resets that estimate, but may have been quick by chance. So this keeps
-    /// the estimate from before the reset, and each further commit halves it.
+    /// A very quick commit resets the estimate in `commit_time`. That commit may have been quick by
+    /// chance, so this field keeps the old estimate. Each further commit halves it.
     former_commit_time: Duration,
-    /// When both estimates are forgotten, unless a similarly slow commit confirms them first.
+    /// When `commit_time` and `former_commit_time` are out of date, and count as zero. Each commit
+    /// that is about as slow as the estimate postpones this time.
     commit_time_expiry: Instant,
-    /// Set while this node's disk lacks committed entries. A leader steps down if that lasts.
+    /// Set while the other nodes have committed entries that this node's disk still lacks. A leader
+    /// steps down if that lasts.
     overtaken: Option<Overtaken>,
     /// The caller does not allow this node to campaign before this time.
     campaigns_from: Instant,
-    /// A node whose state machine lags far behind lets one election timeout pass, so that another
-    /// node can win. This is set once that wait is used up: the node campaigns at the next timeout.
+    /// Whether this node has already let an election timeout pass without a campaign. A node whose
+    /// state machine lags far behind does that once, so that another node can win.
     gave_way: bool,
     /// Until then this node refuses its vote, because it has heard from a leader (thesis §4.2.3).
     sticky_until: Instant,
 
-    /// Rises when this node's disk is repaired, and so may have lost acknowledged entries.
+    /// Rises when a damaged log is repaired, which can drop entries. It tells the peers that this
+    /// node's earlier acknowledgements no longer count.
     disk_epoch: DiskEpoch,
     /// The newest directory and disk epoch that this node has heard of each peer.
     disks: Vec<PeerDisk>,
     /// The directory of the candidate that has this node's vote. It is not stored, so it is `None`
     /// for a vote from an earlier boot.
     voted_directory: Option<DirectoryId>,
-    /// The id of the cluster, once this node knows it. It never changes after that.
+    /// The id of the cluster, once this node knows it. It never changes after that. A cluster id
+    /// has the same type as a directory.
     cluster: Option<DirectoryId>,
-    /// The last entry that this node may have acknowledged and lost; the default if there is none.
-    /// The node elects no log that ends before it, not even its own.
+    /// The last entry that this node may have acknowledged and then lost, or position zero if there
+    /// is none. The node votes for no candidate whose log ends before that entry, not even for
+    /// itself.
     lost: LogPosition,
-    /// Like `lost`, for deleted earlier logs. Each counts only in the cluster with the given id.
+    /// Like `lost`, for earlier logs that this node has deleted: the cluster id and the last entry
+    /// of each log. Such an entry is demanded only of candidates that may be of that cluster.
     losses: Vec<(DirectoryId, LogPosition)>,
-    /// The last entry that a peer has reported as committed.
-    /// The node elects no log that ends before it, in case a majority of disks was rolled back.
+    /// The last entry that a peer has reported as committed. The node votes for no candidate whose
+    /// log ends before that entry. This guards against a majority that runs on old copies of its
+    /// disks.
     peer_commit: Option<PeerCommit>,
     /// The terms of compacted entries, so that a leader's log can still be compared with them.
     compacted_terms: CompactedTerms,
@@ -160,9 +170,9 @@ pub struct Node {
     contradicted_by: Option<NodeId>,
     /// Counts the request ids of this boot: campaigns, and requests for a read index.
     request_count: u64,
-    /// The first and last position of each run of entries that were proposed here, and are not yet
-    /// known to be committed or superseded. The oldest run comes first. After a truncation, a run
-    /// of a later term may have lower indexes.
+    /// The entries that were proposed here, and are not yet known to be committed or superseded, as
+    /// ranges from a first to a last position. The oldest range comes first. After a truncation, a
+    /// range of a later term may have lower indexes.
     proposals: VecDeque<(LogPosition, LogPosition)>,
     /// The membership change that was accepted here and whose outcome is not known yet.
     change: Option<PendingChange>,
@@ -190,11 +200,13 @@ impl Node {
     }
 
     /// Like [`new`](Self::new), for a node that has deleted earlier logs of this group from its
-    /// directory. It may have acknowledged their entries, so it must not elect a log without them.
+    /// disk. The node may have acknowledged entries of those logs, so it must not vote for a
+    /// candidate that lacks them.
     ///
     /// `losses` has the last entry of each deleted log, with the [id](Self::cluster_id) of that
-    /// log's cluster. Each counts like [`Restored::lost`], unless this node or the candidate is
-    /// known to be of another cluster.
+    /// log's cluster. As with [`Restored::lost`], the node refuses a candidate whose log ends
+    /// before such an entry. An entry does not count if this node or the candidate is known to be
+    /// of another cluster.
     ///
     /// # Errors
     /// The same as for [`new`](Self::new).
@@ -209,7 +221,8 @@ impl Node {
         let Restored { hard_state, disk_epoch, base, entries, snapshot, lost } = restored;
         let LogBase { position, timestamp, membership, membership_index } = base;
         let configurations = Configurations::new(membership_index, membership, &entries);
-        // The state machine starts from the snapshot, whose entries are all committed.
+        // The state machine starts from the snapshot, or from the log's base if there is none. All
+        // entries up to there are committed.
         let applied = snapshot.as_ref().map_or(position.index, Snapshot::index);
         let mut random = Random::new(config.seed);
         // Before this start the node may have heard from a leader that still holds a lease. The
@@ -264,8 +277,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Feeds in an input. Read the clock for `now` after the event has happened: with an older time
-    /// the node relies on a lease, or on a leader, for too long.
+    /// Feeds in an input. Read the clock for `now` after the event has happened. With an earlier
+    /// time, the node would trust a lease, or wait for a leader, for too long.
     pub fn step(&mut self, now: Instant, input: Input) {
         self.advance_clock(now);
         match input {
@@ -359,9 +372,11 @@ impl Node {
         result
     }
 
-    /// Gives up leadership at once; entries that are not committed may be superseded. It names no
-    /// successor, because the node with most of the log may share this one's trouble. Does nothing
+    /// Gives up leadership at once; entries that are not committed may be superseded. Does nothing
     /// unless this node leads.
+    ///
+    /// Unlike a transfer, this names no successor. The natural choice, the node with most of the
+    /// log, may suffer from the same trouble that makes the caller depose this node.
     pub fn step_down(&mut self, now: Instant) {
         self.advance_clock(now);
         if matches!(self.role, Role::Leader(_)) {
@@ -390,9 +405,10 @@ impl Node {
     ///   after the next [`Input::Written`].
     #[must_use]
     pub fn snapshot_base(&self, index: LogIndex) -> Option<LogBase> {
-        // If the term is not durable, a crash takes the node back to an earlier term, but keeps the
-        // snapshot. The node could then follow a deposed leader, and take that leader's entries for
-        // a contradiction of the snapshot's committed ones.
+        // A snapshot must not reach the disk before the term does. A crash would take the node back
+        // to an earlier term, but keep the snapshot. The node could then follow a deposed leader.
+        // That leader's log may differ from the snapshot, which the node would mistake for a loss
+        // of committed entries.
         if !self.outbox.is_durable(self.hard_state) {
             return None;
         }
@@ -402,7 +418,8 @@ impl Node {
 
     /// Appends all work for the caller to `output`, and reuses its buffers.
     pub fn poll(&mut self, output: &mut Output) {
-        // The new entries become one shared run, which messages and the write need not copy.
+        // The entries appended since the last poll become one reference-counted batch, which the
+        // messages and the write share without a copy.
         self.log.seal_tail();
 
         // These steps wait for the poll, so that one message serves all inputs since the last poll.
@@ -438,7 +455,7 @@ impl Node {
     }
 
     /// The time at which to call [`step`](Self::step) with [`Input::Timer`]. Any input may move
-    /// it, and no other input does the timer's work. So compare it with the clock after each batch
+    /// this time, and only `Input::Timer` acts on it. So compare it with the clock after each batch
     /// of inputs.
     #[must_use]
     pub fn deadline(&self) -> Instant {
@@ -466,6 +483,7 @@ impl Node {
             durable: self.log.durable_index(),
             commit: self.commit_index,
             applied: self.applied,
+            // A state machine is loaded once it has applied nearly all committed entries.
             loaded: self.is_state_machine_caught_up(),
             base: self.log.base(),
             snapshot: self.snapshots.held.newest().map(Snapshot::id),
@@ -503,17 +521,17 @@ impl Node {
         self.log.get(index)
     }
 
-    /// The position and timestamp of the entry at `index`, if it is in this node's log or is its
-    /// base.
+    /// The position and timestamp of the entry at `index`, if that entry is in this node's log, or
+    /// is the last one that was compacted away.
     #[must_use]
     pub fn position_at(&self, index: LogIndex) -> Option<(LogPosition, Timestamp)> {
         let position = LogPosition::new(self.log.term_at(index)?, index);
         Some((position, self.log.timestamp_at(index)?))
     }
 
-    /// Acts on the deadlines that have passed. A leader acts only on the first one in the order
-    /// below; if another has passed too, [`deadline`](Self::deadline) asks for the next call at
-    /// once.
+    /// Acts on the deadlines that have passed. A leader acts on only one of its deadlines in a
+    /// call, the first in the order below. If another has passed too, [`deadline`](Self::deadline)
+    /// asks for the next call at once.
     fn on_timer(&mut self) {
         if self.now >= self.min_index_read_deadline() {
             self.resolve_min_index_reads();
@@ -551,6 +569,7 @@ impl Node {
             return self.report_ignored_input(None, Ignored::BadAppliedIndex);
         }
         self.applied = index;
+        // If the node has put off a campaign because its state machine lagged, it may be ready now.
         self.resume_deferred_campaign();
     }
 
@@ -561,6 +580,7 @@ impl Node {
 
     fn next_request_id(&mut self) -> RequestId {
         self.request_count += 1;
+        // The caller chooses a fresh random seed for each boot, so the seed also names the boot.
         RequestId { boot_id: self.config.seed, number: self.request_count }
     }
 

@@ -1,21 +1,22 @@
 //! Apply lag: a node whose state machine lags behind the log does not lead while another can.
 //!
-//! The leader answers a write when its state machine has applied it, so a leader that still
-//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node is *loading*
-//! its state. Once it has applied nearly all committed entries, it is *caught up*, or *loaded*.
+//! The leader answers a write when its state machine has applied it. So a leader that still
+//! restores a snapshot, or applies a long log, keeps every client waiting. Such a node is
+//! *loading*. Once it has applied nearly all committed entries, it is *caught up*.
 //!
 //! A loading node gives way to the others in three places:
 //!
 //! 1. The leader does not transfer leadership to it.
-//! 2. It *defers* its campaign: it lets one election timeout pass, and campaigns at the next.
-//!    `gave_way` says that it has used up this one deferral. Each restart of the election timer
-//!    clears that flag.
-//! 3. If it is elected all the same, it hands over to the first node that is ready.
+//! 2. It *defers* its campaign: it lets one election timeout pass, and campaigns at the next. The
+//!    flag `gave_way` says that the node has used up this one deferral. Each restart of the
+//!    election timer clears the flag.
+//! 3. If it is elected all the same, it hands over to a peer that is caught up.
 //!
 //! If no other node leads, the loading node does, because a slow leader is better than none.
 //!
-//! Safety does not depend on this. A peer tells how much it has applied in
-//! [`Origin::applied`](crate::Origin::applied); without that the leader assumes that it is ready.
+//! Safety does not depend on any of this. A peer reports how much it has applied in
+//! [`Origin::applied`](crate::Origin::applied). Without a report, the peer does not count as
+//! loading.
 
 use super::Node;
 use super::role::{Leader, Role};
@@ -28,9 +29,9 @@ use crate::types::{LogIndex, NodeId};
 
 /// Whether a state machine that has applied the log up to `applied` is caught up.
 ///
-/// Under load, even a healthy state machine is always somewhat behind the commit index. So it may
-/// lack as many bytes of committed entries as may be in flight to a peer. If it is behind the base
-/// of the log, it lacks compacted entries, and is not caught up.
+/// Under load, even a healthy state machine is always somewhat behind the commit index. So some lag
+/// is allowed, and its limit in bytes is the same as for the entries in flight to a peer. A state
+/// machine that has not even applied the compacted entries is never caught up.
 pub(super) fn is_apply_lag_within_limit(
     log: &Log,
     commit: LogIndex,
@@ -52,14 +53,15 @@ impl Node {
         }
     }
 
-    /// The bytes of the committed entries in this node's log that are not reported as applied. No
-    /// compaction can drop them, so a caller limits its memory by withholding further entries.
+    /// The size in bytes of the committed entries that the state machine has not reported as
+    /// applied. No compaction can drop these entries. So to limit its memory, a caller withholds
+    /// further entries from the node while this number is high.
     #[must_use]
     pub fn unapplied_bytes(&self) -> u64 {
         self.log.bytes_between(self.applied, self.commit_index)
     }
 
-    /// Whether this node's own state machine has loaded its state.
+    /// Whether this node's own state machine is caught up.
     pub(super) fn is_state_machine_caught_up(&self) -> bool {
         self.is_applied_index_caught_up(self.applied)
     }
@@ -68,7 +70,7 @@ impl Node {
         is_apply_lag_within_limit(&self.log, self.commit_index, &self.config, applied)
     }
 
-    /// The index that a peer has applied, if it is known to be still loading its state.
+    /// If the peer has reported an applied index that shows it to be loading, returns that index.
     pub(super) fn lagging_peer_applied_index(&self, peer: &Progress) -> Option<LogIndex> {
         match peer.applied {
             Some(applied) if !self.is_applied_index_caught_up(applied) => Some(applied),
@@ -76,9 +78,9 @@ impl Node {
         }
     }
 
-    /// Call this when the election timer expires. Returns true if this node does not campaign yet,
-    /// because it is loading and has not given way before. It then campaigns at the next timeout,
-    /// or as soon as it has loaded its state.
+    /// Call this when the election timer expires. Returns true if this node defers its campaign,
+    /// because it is loading and has not used up its deferral. The node then campaigns at the next
+    /// timeout, or as soon as it is caught up.
     pub(super) fn try_defer_campaign(&mut self) -> bool {
         if self.gave_way || self.is_state_machine_caught_up() {
             return false;
@@ -94,15 +96,16 @@ impl Node {
     }
 
     /// Makes the election timer expire at once, if this node has deferred its campaign and has
-    /// loaded its state since.
+    /// caught up since.
     pub(super) fn resume_deferred_campaign(&mut self) {
         if self.gave_way && self.is_state_machine_caught_up() {
             self.election_deadline = self.election_deadline.min(self.now);
         }
     }
 
-    /// Lets a loading node campaign soon, because it has refused a candidate whose log is behind.
-    /// Perhaps only this node has the missing entries, and then no other node can win.
+    /// Call this when this node has refused a candidate whose log is behind. Perhaps only this node
+    /// has the missing entries, and then no other node can win. So if this node is loading, it
+    /// stops giving way, and campaigns soon.
     ///
     /// This does nothing while a leader is alive. That leader may hold a lease, which relies on
     /// its followers waiting for the full election timeout.
@@ -115,9 +118,9 @@ impl Node {
         }
     }
 
-    /// Hands leadership to a node that is known to be ready, if this leader has still much to apply
-    /// when its first entry is committed. It tries this once: if the target does not take over,
-    /// this leader goes on.
+    /// Hands leadership to a peer that is caught up, if this node is a newly elected leader and is
+    /// loading. The leader tries this only once. If the target does not take over, it goes on
+    /// leading.
     pub(super) fn transfer_leadership_on_apply_lag(&mut self) {
         let Role::Leader(leader) = &self.role else {
             return;
@@ -133,6 +136,8 @@ impl Node {
         }
 
         let ready = leader.peers.iter().filter(|peer| self.is_better_leader(leader, peer));
+        // The peer that the caller prefers most wins, and among equals the one with the longest
+        // log.
         let best = ready.max_by_key(|peer| (peer.preference, peer.match_index));
         let Some(successor) = best else { return };
 

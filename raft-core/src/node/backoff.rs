@@ -2,19 +2,23 @@
 //! that a vote takes longer, no election ever ends. So a node measures how long votes take, and
 //! lengthens its election timer to a multiple of that latency.
 //!
-//! A *ballot* names one campaign for votes or pre-votes, and each answer repeats it. The node
-//! remembers when it sent each ballot, and so can time the answers. It also times the *sync*, the
-//! write that makes its own vote durable. Only these measurements lengthen the timer, never
-//! silence. They are dropped when a leader is known, so the next failover begins with the
-//! configured timeout.
+//! A *ballot* names one campaign for votes or pre-votes, and each answer repeats the ballot. The
+//! node remembers when it sent each ballot, and so can time the answers. It also times its *sync*,
+//! the write that makes its own vote durable. The *election latency* is the resulting estimate of
+//! how long the slowest voter takes to answer a request for its vote.
+//!
+//! Only these measurements lengthen the timer; missing answers do not. The node forgets the
+//! measurements when it learns of a leader, so the next failover begins with the configured
+//! timeout.
 //!
 //! Two waits never grow:
 //!
-//! - The wait for a leader's heartbeat, because leader stickiness and leases rest on it. A follower
-//!   that times out too early does no harm: the next heartbeat ends its pre-vote before the slow
-//!   answers arrive.
-//! - The wait between pre-votes, so that an election follows at once when a partition heals.
-//!   Instead, late answers to an earlier pre-vote count for the current one.
+//! - The wait for a leader's heartbeat. Leases rely on its length, and so does the time for which a
+//!   follower refuses to help depose its leader. On slow links a follower may therefore time out
+//!   too early. That does no harm: the next heartbeat ends its pre-vote before the answers arrive.
+//! - The wait between pre-votes, so that an election follows at once when a partition heals. On
+//!   slow links a pre-vote then ends before its answers arrive. To make up for that, the pre-vote
+//!   stays *open*: late answers to it count for the current pre-vote.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -57,8 +61,8 @@ pub(super) enum ElectionWait {
 struct SentBallot {
     ballot: Ballot,
     at: Instant,
-    /// Whether late answers may still count: the ballot is a pre-vote, and this node has been a
-    /// pre-candidate ever since it sent it.
+    /// Whether late answers may still count. That is so for a pre-vote, as long as this node stays
+    /// a pre-candidate.
     is_open: bool,
 }
 
@@ -83,6 +87,8 @@ impl ElectionBackoff {
         self.sync.record(took, Decay::Quick, election_timeout);
     }
 
+    /// Records a round trip to `voter` that was measured in another way. It counts like the answer
+    /// to a pre-vote, which takes a round trip too.
     pub(super) fn on_round_trip(
         &mut self,
         voter: NodeId,
@@ -93,7 +99,7 @@ impl ElectionBackoff {
         latency.pre_vote.record(took, Decay::Quick, election_timeout);
     }
 
-    /// No answer to the pre-votes so far counts any more.
+    /// Closes all pre-votes that were sent so far, so that late answers to them no longer count.
     pub(super) fn close_pre_votes(&mut self) {
         for sent in &mut self.sent {
             sent.is_open = false;
@@ -101,7 +107,8 @@ impl ElectionBackoff {
     }
 
     /// Forgets all times, for a model checker. The checker may end any wait at any step, so the
-    /// latencies do not matter. Only the open pre-votes stay, and each answer to them is in time.
+    /// latencies do not matter. Only the open pre-votes stay. They count as sent at the checker's
+    /// present time, `Alarm::ORIGIN`, so no answer to them is too late.
     pub(super) fn normalize_time(&mut self) {
         let Self { wait, sent, voters, sync } = self;
         *wait = ElectionWait::Configured;
@@ -119,15 +126,17 @@ impl ElectionBackoff {
 }
 
 impl Node {
-    /// Election backoff: how long a vote takes, with its round trip and its sync, as far as this
-    /// node has measured since it last knew a leader. The result is at most 16
-    /// [election timeouts](crate::Config::election_timeout). An election gets two to four times as
-    /// long, if that is more than one election timeout.
+    /// How long the slowest voter takes to answer a request for its vote: a round trip and a sync.
+    /// This is an estimate from what the node has measured since it last knew a leader, and is at
+    /// most 16 [election timeouts](crate::Config::election_timeout).
+    ///
+    /// The node waits two of these latencies for its own election, and four for that of another
+    /// node, but always at least an election timeout.
     #[must_use]
     pub fn election_latency(&self) -> Duration {
         let sync = self.backoff.sync.get();
-        // The answer to a pre-vote needs no sync, so it says nothing about the voter's disk. That
-        // disk counts as being at least as slow as this node's.
+        // A voter may have answered only pre-votes. These need no sync, and so say nothing about
+        // the voter's disk. This node's own sync is added to them as a guess.
         let vote_time =
             |voter: &VoterLatency| voter.vote.get().max(voter.pre_vote.get().saturating_add(sync));
         // Until a voter has answered, only this node's own sync is known.
@@ -148,7 +157,8 @@ impl Node {
         needed.saturating_sub(self.config.election_timeout)
     }
 
-    /// Lengthens the running election timer for an election that has begun with a ballot of `kind`.
+    /// Notes that an election has begun with a ballot of `kind`, so that the running election timer
+    /// allows for its latency. `wait` says whose election it is.
     pub(super) fn await_election(&mut self, wait: ElectionWait, kind: BallotKind) {
         self.backoff.wait = wait;
         if kind == BallotKind::Transfer {
@@ -159,9 +169,10 @@ impl Node {
         }
     }
 
-    /// Breaks the tie between two candidates of one term. Random jitter cannot do that if a message
-    /// takes longer than the range of the jitter. So the candidate with the older log, or else the
-    /// lower id, waits longer, and the rival's next attempt comes first.
+    /// Breaks the tie if this node is a candidate, and `rival`, whose log ends at `last`, is a
+    /// candidate of the same term. Random jitter cannot break it if a message takes longer than the
+    /// range of the jitter. So the candidate with the older log waits longer, and lets the other
+    /// try again first. With equal logs, the candidate with the lower id waits.
     pub(super) fn on_rival_candidate(&mut self, rival: NodeId, last: LogPosition) {
         if self.role.kind() == RoleKind::Candidate
             && (last, rival) > (self.log.last(), self.config.id)
@@ -170,15 +181,17 @@ impl Node {
         }
     }
 
-    /// Whether an answer to an earlier pre-vote counts for the current one. That pre-vote must be
-    /// open, and the answer no later than the latencies measured so far allow.
+    /// Whether an answer to the earlier pre-vote `ballot` counts for the current pre-vote. The
+    /// earlier one must be open, and the answer must not be much later than the election latency
+    /// suggests.
     pub(super) fn is_pre_vote_in_time(&self, ballot: Ballot) -> bool {
         let timeout = self.timeout_for(self.election_latency());
         let Some(sent) = self.backoff.find(ballot) else { return false };
         sent.is_open && self.now.since(sent.at) < timeout
     }
 
-    /// Takes a sample from any answer, also from a refusal or one of an earlier term.
+    /// Measures how long the answer to `ballot` has taken. A refusal or an answer of an earlier
+    /// term is as good a sample as any other.
     pub(super) fn measure_vote_reply(&mut self, from: NodeId, ballot: Ballot) {
         let Some(sent) = self.backoff.find(ballot) else { return };
         if !self.membership().is_voter(from) {

@@ -19,23 +19,27 @@ use crate::types::{Instant, NodeId};
 
 /// A leader waits for a majority for at least so many election timeouts.
 ///
-/// When links turn slow, a follower's gap between heartbeats is the added delay of one way, but the
-/// leader's gap between answers is that of both ways. So the leader needs twice a follower's
-/// timeout. A longer wait would prolong the outage under a leader that can send but not receive:
-/// its followers still hear it, and so refuse their votes to others.
+/// Suppose that all links suddenly take a delay longer. A follower then hears nothing for that
+/// delay, but the leader hears no answers for twice the delay, since it applies on the way out and
+/// on the way back. So the leader needs twice a follower's timeout.
+///
+/// A longer wait would prolong the outage under a leader that can send but not receive. Its
+/// followers still hear it, and so refuse their votes to others.
 const QUORUM_TIMEOUTS: u32 = 2;
 
-/// A measured round trip raises the estimate by at most its own length divided by this. So links
-/// that stay slow lengthen the timeout step by step. The occasional retransmissions of a leader
-/// that loses packets do not, which is intended: the others do better without that leader.
+/// One sample raises the estimate of the round trip by at most the sample divided by this. So links
+/// that stay slow lengthen the timeout step by step, but a few slow answers hardly do. That is
+/// intended. A leader that loses packets gets such answers after retransmissions, and the other
+/// nodes do better without that leader.
 const RISE_DIVISOR: u32 = 16;
 
 impl Node {
     /// Keeps a leader from stepping down before `until` for lack of answers. Each call replaces the
     /// time of the one before.
     ///
-    /// This is for a leader that was [idle](Self::is_idle), and so does not know how slow its links
-    /// have become. Use it while the caller's failure detector sees a majority.
+    /// This is for a leader that was [idle](Self::is_idle). Such a leader has sent no heartbeats,
+    /// and so does not know how slow its links have become. Use this while the caller's own failure
+    /// detector sees a majority.
     pub fn postpone_quorum_check(&mut self, until: Instant) {
         if let Role::Leader(leader) = &mut self.role {
             leader.excused_until = until;
@@ -51,6 +55,8 @@ impl Node {
         if !leader.round_trip.is_running() {
             return;
         }
+        // The stopwatch stops once the latest round that a majority has answered reaches the timed
+        // one.
         let confirmed = confirmed_round(self.configurations.current(), leader);
         let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) else { return };
 
@@ -65,11 +71,14 @@ impl Node {
         leader.round_trip.estimate.record(sample, Decay::Quick, self.config.election_timeout);
     }
 
-    /// For how long a peer counts as active after its last answer.
+    /// For how long a peer counts as active after its last answer: an election timeout, or two
+    /// round trips if that is longer.
     pub(super) fn contact_timeout(&self, leader: &Leader) -> Duration {
         self.timeout_for(leader.round_trip.estimate.get())
     }
 
+    /// The least time that a leader waits for a majority. A new leader stores this in its field of
+    /// the same name, where a model checker can set it to zero.
     pub(super) const fn quorum_timeout_min(&self) -> Duration {
         self.configured.election.saturating_mul(QUORUM_TIMEOUTS)
     }
@@ -84,6 +93,7 @@ impl Node {
         // The latest time since which a majority of the voters has been heard.
         let majority_heard_at = self.membership().quorum_value(last_contact);
         let timeout = self.contact_timeout(leader).max(leader.quorum_timeout_min);
+        // `postpone_quorum_check` may have set a later time.
         majority_heard_at.after(timeout).max(leader.excused_until)
     }
 
@@ -94,7 +104,7 @@ impl Node {
         self.events.push(Event::QuorumLost { term });
         self.become_follower(term);
         if let Role::Follower(follower) = &mut self.role {
-            // This starts the count towards a late quorum.
+            // `late_followers` collects the nodes of a late quorum. This node is the first of them.
             follower.late_followers.insert(self.config.id);
         }
     }
@@ -127,9 +137,9 @@ impl Node {
     /// Whether a majority has answered since this node lost its quorum, which shows that links have
     /// suddenly become slow.
     ///
-    /// These answers replace the node's pre-vote. So it asks for votes before the other nodes have
-    /// finished their slow pre-votes and can split the votes. Skipping the pre-vote is harmless:
-    /// no other node leads this term, so starting the next term deposes nobody.
+    /// These answers replace the node's pre-vote. It can thus ask for votes while the other nodes
+    /// are still in their slow pre-votes, which avoids a split vote. Skipping the pre-vote is
+    /// harmless: no other node leads this term, so starting the next term deposes nobody.
     pub(super) fn has_late_quorum(&self) -> bool {
         let Role::Follower(follower) = &self.role else { return false };
         self.membership().is_quorum(|id| follower.late_followers.contains(&id))

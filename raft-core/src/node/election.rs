@@ -8,16 +8,19 @@
 //! 2. In the *vote*, the candidate starts a new term. This answer *binds*: a voter stores it, and
 //!    votes for no other node in that term.
 //!
-//! A *ballot* names one such exchange and its kind. Each answer repeats the ballot of its request.
-//! *Stickiness* means that a node which has lately heard from a leader helps no candidate.
+//! A *ballot* names one such exchange, and says whether it is a pre-vote or a vote. Each answer
+//! repeats the ballot of its request. *Stickiness* means that a node which has lately heard from a
+//! leader helps no candidate. The *backoff* measures how long answers take, and lengthens the
+//! election timer where they are slow.
 //!
 //! Raft assumes that disks keep what they have synced. Three additions cover disks that do not:
 //!
-//! - A voter also demands the entries that it may have acknowledged and lost (`lost_in`).
-//! - No node elects a log that ends before an entry which a peer has reported as committed
-//!   (`block_election_of`).
-//! - A vote goes to a node id together with its *directory*, the random id of its data directory.
-//!   A node that returns with an empty disk is another candidate.
+//! - A voter may have acknowledged entries and then lost them. It demands these entries of a
+//!   candidate as if it still had them (`lost_in`).
+//! - Peers report entries that they know to be committed. A node neither votes for a log that ends
+//!   before such an entry, nor wins with one (`block_election_of`).
+//! - A node that returns with an empty disk is another candidate. So a vote goes to a node id
+//!   together with its *directory*, the random id of its data directory.
 //!
 //! A leader's last messages can arrive after it has died. They restart the followers' timers, and
 //! so can delay the election by one timeout.
@@ -35,8 +38,8 @@ use crate::types::{LogPosition, NodeId};
 impl Node {
     /// Starts a campaign, usually with a pre-vote, because this node has heard from no leader.
     pub(super) fn campaign(&mut self) {
-        // A leader that stepped down for lack of answers has a late quorum if a majority has
-        // answered since. Those answers replace the pre-vote.
+        // A *late quorum* means that this node stepped down as the leader for lack of answers, and
+        // that a majority has answered since. Those answers replace the pre-vote.
         if self.has_late_quorum() && !self.block_own_election() {
             self.become_candidate(BallotKind::Vote);
         } else {
@@ -58,8 +61,9 @@ impl Node {
             return;
         };
         let ballot = campaign.ballot;
-        // The backoff times the answers, to lengthen the timeout where elections are slow. A
-        // pre-vote leaves at once. A vote waits for the disk, so `count_own_vote` starts its clock.
+        // The backoff times the answers from the moment at which the requests leave. A pre-vote
+        // leaves at once. A vote leaves only when it is durable, so `count_own_vote` notes that
+        // moment.
         if !ballot.kind.binds() {
             self.backoff.on_ballot_sent(ballot, self.now);
         }
@@ -74,8 +78,10 @@ impl Node {
     }
 
     /// Handles a request for this node's vote or pre-vote, from a candidate whose log ends at
-    /// `last`. `precheck_message` has already dropped the request if stickiness forbids an answer.
-    /// Otherwise this node is in the term of the request by now.
+    /// `last`. `origin` has the candidate's directory and cluster id.
+    ///
+    /// `on_message` has already dropped the requests that stickiness forbids, and has moved this
+    /// node to the term of the request.
     pub(super) fn on_request_vote(
         &mut self,
         from: NodeId,
@@ -91,12 +97,13 @@ impl Node {
             None => {}
         }
 
-        // A node whose state machine lags lets the others campaign first. But this candidate's log
-        // is behind, so perhaps only this node can win.
+        // A node whose state machine lags normally defers its own campaign, to let another node
+        // win. But if the candidate's log is behind, perhaps only this node can win.
         if matches!(refusal, Some(VoteRefusal::LogBehind { .. })) {
             self.cancel_campaign_deferral();
         }
-        // If this node is a candidate too, one of the two waits longer before its next attempt.
+        // If this node is a candidate too, the two may split the votes again. To break the tie, the
+        // one with the older log or the lower id waits longer before its next attempt.
         if ballot.kind.binds() {
             self.on_rival_candidate(from, last);
         }
@@ -126,8 +133,8 @@ impl Node {
         kind: BallotKind,
         last: LogPosition,
     ) -> Option<VoteRefusal> {
-        // The candidate's log must be at least as up-to-date as this one (§5.4.1), and as the
-        // entries that this node may have had and lost.
+        // The candidate's log must be at least as up-to-date as this node's (§5.4.1). Entries that
+        // this node has lost count as part of its log.
         let needed = self.log.last().max(self.lost_in(origin.cluster));
         if last < needed {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
@@ -153,8 +160,9 @@ impl Node {
 
     /// Handles an answer to this node's request for votes.
     pub(super) fn on_request_vote_reply(&mut self, from: NodeId, ballot: Ballot, granted: bool) {
-        // Judge the answer before measuring it. A very late answer raises the expected latency, and
-        // could then pass as being in time.
+        // Whether an answer to an earlier pre-vote still counts depends on the measured latency.
+        // That is decided first, because a very late answer raises the latency, and could then pass
+        // as being in time.
         let is_in_time = self.is_pre_vote_in_time(ballot);
         self.measure_vote_reply(from, ballot);
 
@@ -179,8 +187,8 @@ impl Node {
         }
     }
 
-    /// Counts this node's vote for itself. A pre-vote counts at once. A vote must be durable like
-    /// any other, so this is called again whenever a write has become durable.
+    /// Counts this node's vote for itself. A pre-vote counts at once. A vote counts only when it is
+    /// durable, so the node calls this function again after each completed write.
     pub(super) fn count_own_vote(&mut self) {
         let id = self.config.id;
         match &mut self.role {
@@ -235,9 +243,10 @@ impl Node {
             return;
         }
 
-        // The others need about a heartbeat interval to notice the end too, and would refuse their
-        // votes before that. The jitter separates the candidates (§5.2). Its range is wide enough
-        // for several syncs of a slow disk.
+        // The other followers need about a heartbeat interval to notice the leader's end too, and
+        // would refuse their votes before that. The jitter separates the candidates (§5.2). Its
+        // range is wide enough for one candidate to store its vote on a slow disk before the next
+        // begins.
         let jitter = self.random.duration_below(self.config.election_timeout / 2);
         let soon = self.now.after(self.config.heartbeat_interval).after(jitter);
         self.election_deadline = self.election_deadline.min(soon);
@@ -253,8 +262,8 @@ impl Node {
         let Role::PreCandidate(campaign) = &self.role else { return };
         let awaits_answer = self.membership().is_voter(peer) && !campaign.granted.contains(&peer);
 
-        // A node whose state machine lags would not ask again at its timer. It would become a
-        // follower, to let the others campaign first.
+        // The repetition works by making the election timer expire early. That is useless if this
+        // node's state machine lags: at the timer it would defer to the others, and not ask again.
         if awaits_answer && self.is_state_machine_caught_up() {
             // Both ends of a link see it come up at once, so jitter separates them (§5.2).
             let jitter = self.random.duration_below(self.config.heartbeat_interval);

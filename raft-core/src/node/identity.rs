@@ -1,20 +1,22 @@
 //! Member and cluster identity.
 //!
-//! A node that comes back with an empty disk has its old *number*, its `NodeId`, but has lost its
-//! votes and its log. It must not count as the member that it was. So each data directory gets a
-//! random id, called the *directory*, and configurations record it. A member is a number *and* a
-//! directory. With that pair as the server's id, the proofs of the paper also cover a node that
-//! replaces another under its number.
+//! A node that comes back with an empty disk has its old `NodeId`, but has lost its votes and its
+//! log. It must not count as the member that it was. So each data directory gets a random id,
+//! called the *directory*, and configurations record it. A member is a node id *and* a directory.
+//! If that pair is taken as the server's id, the proofs of the paper also cover a node that
+//! replaces another under the same node id.
 //!
-//! A cluster has an id of the same type. A configuration that records it *names* the cluster. The
-//! sender's directory and cluster id come beside each message, in its `Origin`. Two rules follow:
+//! A cluster has a random id too, of the same type `DirectoryId`, and configurations record it as
+//! well. Each message comes with an `Origin`, which tells the sender's directory and cluster id.
+//! There are two rules:
 //!
 //! 1. A vote, an acknowledgement or a read confirmation counts for a member only if it comes from
-//!    the directory that the configuration in effect names. A node's vote goes to one directory.
+//!    the directory that the configuration in effect records. Likewise, a node gives its vote to
+//!    one directory of a candidate.
 //! 2. The id of the cluster never changes, and a node takes no message from another cluster.
 //!
-//! A directory can also lose entries and stay the same member, when a damaged log is repaired. It
-//! then raises its *disk epoch*, and what it acknowledged in an earlier epoch no longer counts.
+//! A node can also lose entries and stay the same member, when its damaged log is repaired. It then
+//! raises its *disk epoch*, and what it acknowledged in an earlier epoch no longer counts.
 
 use super::Node;
 use super::role::Role;
@@ -62,16 +64,21 @@ impl Node {
         }
     }
 
-    /// The id of the cluster: its committed [name](crate::Membership::cluster), or the directory of
-    /// the only voter of an unnamed cluster. `None` until this node knows it; then it never
-    /// changes.
+    /// The id of the cluster, or `None` until this node knows it. After that it never changes.
+    ///
+    /// It is the id that a committed configuration [records](crate::Membership::cluster). If none
+    /// does, and this node is the only voter, it is this node's directory.
     #[must_use]
     pub const fn cluster_id(&self) -> Option<DirectoryId> {
         self.cluster
     }
 
-    /// Sets [`Config::joined`](crate::Config::joined): the node was configured to bootstrap a
-    /// cluster, and is added to an existing one instead. Store that before any later write.
+    /// Sets [`Config::joined`](crate::Config::joined). Call this if the node was configured to
+    /// bootstrap a cluster, but is added to an existing one instead. The caller must store the flag
+    /// before it carries out any later write.
+    ///
+    /// A campaign in progress ends, because a node that has joined may not campaign until its log
+    /// records its directory.
     pub fn mark_joined(&mut self) {
         self.config.joined = true;
         if matches!(self.role, Role::PreCandidate(_) | Role::Candidate(_)) {
@@ -79,10 +86,12 @@ impl Node {
         }
     }
 
-    /// Whether this node leads, and the peer has answered a round of heartbeats that began after
-    /// its addition. If connections can outlast a removal, wait for this before you record a
-    /// learner's directory: earlier answers may be late ones of the node that had its number
-    /// before.
+    /// Whether this node leads, and the peer has answered a heartbeat that was sent after the peer
+    /// was added to the cluster.
+    ///
+    /// Wait for this before you record a learner's directory, if your connections can outlast the
+    /// removal of a member. An earlier answer may be a late one from the removed member that had
+    /// the same node id.
     #[must_use]
     pub fn has_answered_since_added(&self, peer: NodeId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
@@ -111,14 +120,14 @@ impl Node {
         let is_durable = self.configurations.current_index() <= self.log.durable_index();
         // A node that was added to an existing cluster does not choose that cluster's id.
         let has_joined = self.config.joined;
-        // An empty log says nothing about the members, and a damaged log may have lost the entries
-        // that add other voters.
+        // A node with an empty log has not begun a cluster yet. And a damaged log may have lost the
+        // entries that add other voters.
         let last = self.log.last();
         let has_whole_log = last > LogPosition::ZERO && last >= self.lost();
         is_only_voter && is_durable && !has_joined && has_whole_log
     }
 
-    /// Returns why the sender's identity rules out its message.
+    /// Returns why the sender's identity rules out its message, or `None` if the message may pass.
     pub(super) fn check_sender_identity(
         &self,
         origin: Origin,

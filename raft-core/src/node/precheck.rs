@@ -1,5 +1,8 @@
 //! The checks that every message passes first: the node drops nonsense and late messages, and
 //! adopts a newer term (Figure 2, rules for all servers).
+//!
+//! A message comes in an `Envelope`, which has its addresses and its term. The `Origin` beside it
+//! is what the sender tells about itself: who it is, and how far it has come.
 
 use super::Node;
 use crate::entry::Entry;
@@ -8,7 +11,8 @@ use crate::message::{AppendOutcome, BallotKind, Envelope, Message, Round};
 use crate::origin::Origin;
 use crate::types::{INDEX_MAX, LogIndex, LogPosition, NodeId, TERM_MAX, Term, Timestamp};
 
-/// A term this far above this node's is damage, not an election: terms rise by one at a time.
+/// A term this far above this node's must come from a corrupt message, because each election raises
+/// the term by only one.
 const TERM_JUMP_MAX: u64 = 1 << 32;
 
 impl Node {
@@ -16,9 +20,9 @@ impl Node {
     /// message to its handler.
     pub(super) fn on_message(&mut self, origin: Origin, envelope: Envelope) {
         let objection = self.precheck_message(origin, &envelope);
-        // `origin` reports an entry that the sender knows to be committed. That stays true even if
-        // the message is dropped. So take the report, unless the message is misdirected or has an
-        // absurd term.
+        // `origin` reports an entry that the sender knows to be committed, and this node then
+        // elects no log without that entry. The entry is committed even if the message itself is
+        // dropped. So the report counts, unless the message is not for this node or is corrupt.
         if !matches!(objection, Some(Ignored::Misdirected | Ignored::AbsurdTerm)) {
             self.track_peer_commit(envelope.from, origin);
         }
@@ -31,6 +35,7 @@ impl Node {
         if let Some(index) = origin.applied {
             self.track_peer_applied(from, index);
         }
+        // The window is how many bytes of a snapshot the sender accepts ahead of its requests.
         if let Some(bytes) = origin.snapshot_window_bytes {
             self.track_peer_window(from, bytes);
         }
@@ -89,8 +94,8 @@ impl Node {
         if let Some(why) = self.check_sender_identity(origin, envelope) {
             return Some(why);
         }
-        // A peer raises its disk epoch when it has lost entries. A message of an earlier epoch may
-        // acknowledge entries that are gone.
+        // The disk epoch is a counter that a peer raises when its disk has lost entries. A message
+        // of an earlier epoch may acknowledge entries that are gone.
         if *disk_epoch < self.disk_epoch_of(*from, origin) {
             return Some(Ignored::StaleDiskEpoch);
         }
@@ -104,6 +109,8 @@ impl Node {
             {
                 Some(Ignored::LeaderIsAlive)
             }
+            // Another node may have had this node's id before. So this node votes only once its log
+            // shows that it is the member with that id.
             Message::RequestVote { .. } if !self.may_vote(origin) => Some(Ignored::NotAdmitted),
             Message::AppendEntries { prev, entries, .. }
                 if !is_well_formed(*prev, entries, *term) =>
@@ -127,16 +134,18 @@ impl Node {
             Message::ReadIndex { ticket, .. } => {
                 self.send(from, Message::ReadIndexReply { ticket, index: None });
             }
-            // The reply carries the current term, which the same sender may lead by now. It must
-            // not look like an answer to a request of that term. Each term numbers its rounds of
-            // heartbeats from 1, so the reply names round 0 instead of the request's round.
+            // The refusal carries the current term, and the sender may have become the leader of
+            // that term by now. A leader numbers its rounds of heartbeats from 1 in each term, and
+            // takes an echoed round as a sign of support. The request's round is of the old term,
+            // so the refusal names round 0 instead, which confirms nothing.
             Message::AppendEntries { .. } | Message::InstallSnapshot { .. } => {
                 let round = Round(0);
                 // Only the term of this refusal matters, so it names no entry.
                 let outcome = AppendOutcome::Refused { prev: LogIndex(0), hint: LogPosition::ZERO };
                 self.send(from, Message::AppendEntriesReply { round, outcome });
             }
-            // The content of a snapshot does not depend on the term.
+            // The content of a snapshot does not depend on the term, so these two are handled as
+            // usual, and not reported as ignored.
             Message::SnapshotRequest { snapshot, offset } => {
                 return self.on_snapshot_request(from, snapshot, offset);
             }

@@ -2,20 +2,23 @@
 //! majority of old copies can elect a leader that lacks committed entries. Two rules limit the
 //! harm.
 //!
-//! 1. **A node that has heard of a committed entry elects no log that ends before it.** Every log
-//!    that may rightly win has all committed entries (§5.4.3), so this blocks no safe election.
-//! 2. **A node notes when its leader's log differs from its own committed entries**, so that its
-//!    caller can stop it: it may have the only copy of them.
+//! 1. **A node that has heard of a committed entry elects no log that ends before that entry.** A
+//!    rightful leader has all committed entries (§5.4.3), so this blocks no safe election.
+//! 2. **A node notes when its leader's log differs from its own committed entries.** The caller can
+//!    then stop the node, which may have the only copy of those entries.
 //!
 //! For the first rule, each message comes with a *report*: an entry that its sender knows to be
-//! committed. For the second, a follower compares the leader's entries with its own. Two logs have
-//! *diverged* if one of them contradicts a committed entry of the other. Entries are *twins* if
-//! they differ although they have the same index and term, which plain Raft rules out.
+//! committed. For the second rule, a follower compares the leader's entries with its own. Two logs
+//! have *diverged* if one of them contradicts a committed entry of the other.
 //!
-//! The second rule raises no false alarm. This node has learned its commit index from a leader of
-//! its own term or an earlier one. That stays true after a restart, because a snapshot or a
-//! [`DurableCommit`](crate::DurableCommit) keeps the index only once that term is durable. So by
-//! leader completeness, a leader that this node follows has all those entries.
+//! Two entries are *twins* if they differ although they have the same index and term. Plain Raft
+//! rules that out. But old copies of disks have forgotten their votes, and so can elect a second
+//! leader of a term.
+//!
+//! On sound disks, the second rule raises no false alarm. A node's committed entries were committed
+//! in its current term or an earlier one, so by leader completeness its leader has them all. A
+//! restart does not break this: a snapshot or a [`DurableCommit`](crate::DurableCommit) stores a
+//! commit index only once the node's term is on disk too.
 
 use alloc::collections::VecDeque;
 
@@ -39,14 +42,14 @@ pub(super) struct PeerCommit {
 /// How many terms of compacted entries a node remembers.
 const COMPACTED_TERMS_MAX: usize = 64;
 
-/// The terms of the entries that this node has compacted since its start, or since it has installed
-/// a snapshot. With them, the node notices a contradiction of an entry that has left its log. The
-/// list has the first compacted entry of each term, in order.
+/// The terms of compacted entries, by which the node notices a contradiction of an entry that has
+/// left its log. The list has the position of the first compacted entry of each term, oldest first.
+/// It is only in memory, and starts empty after a restart or the installation of a snapshot.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct CompactedTerms(VecDeque<LogPosition>);
 
 impl CompactedTerms {
-    /// Call this before the log is compacted up to `to`.
+    /// Adds the terms from the log's base on. Call this before the log is compacted up to `to`.
     pub(super) fn record(&mut self, log: &Log, to: LogIndex) {
         let mut index = log.base().index;
         while index < to
@@ -64,15 +67,17 @@ impl CompactedTerms {
         }
     }
 
-    /// `index` must lie before the log's base.
+    /// The term of the entry at `index`, unless it is forgotten. `index` must lie before the log's
+    /// base, which is the last compacted entry.
     fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.0.iter().rfind(|first| first.index <= index).map(|first| first.term)
     }
 }
 
 impl Node {
-    /// Takes a peer's report, [`Origin::committed`]. A leader checks it against its own log. Any
-    /// other node keeps the greatest position for elections, so a late report changes nothing.
+    /// Takes a peer's report, [`Origin::committed`]. A leader checks the report against its own
+    /// log. Any other node keeps it for the first rule, unless it has a report of a later entry
+    /// already.
     pub(super) fn track_peer_commit(&mut self, peer: NodeId, origin: Origin) {
         let Some((position, timestamp)) = origin.committed else { return };
         if !self.is_in_same_cluster(peer, origin) {
@@ -86,9 +91,10 @@ impl Node {
         }
     }
 
-    /// Forgets a report once this node's leader has committed an entry of its own term, unless that
-    /// leader made the report. If the leader's log has the reported entry, the report is no longer
-    /// needed. If it does not, it is too late, and the report would only block the next election.
+    /// Forgets the report once `leader`, whom this node follows, has committed an entry of its own
+    /// term. If the leader's log has the reported entry, the report is no longer needed. If the log
+    /// lacks it, the cluster has moved on without the entry, and the report would only block the
+    /// next election. A report that this leader has made itself is kept.
     pub(super) fn forget_overruled_report(&mut self, leader: NodeId) {
         let Some(report) = self.peer_commit else { return };
         let has_commit_in_term = self.log.term_at(self.commit_index) == Some(self.hard_state.term);
@@ -97,13 +103,16 @@ impl Node {
         }
     }
 
-    /// On a leader: if the peer's committed entry `theirs` shows that the two logs have diverged,
-    /// sends the peer a proof, so that the second rule takes effect there. It sends at most one in
-    /// each round of heartbeats.
+    /// On a leader: checks the peer's report, the entry at `theirs` with `timestamp`. If the two
+    /// logs have diverged, sends the peer a *proof*: an AppendEntries that contradicts the peer's
+    /// committed entries, so that the second rule takes effect there. A peer gets at most one proof
+    /// for each broadcast of heartbeats, or *round*.
     ///
-    /// Ordinary replication may never send such a proof. The leader's log may end before the peer's
-    /// begins, the two may seem to match, or the peer may need a snapshot, which would erase its
-    /// entries.
+    /// Ordinary replication may never show the peer a contradiction, in these cases:
+    ///
+    /// - The leader's log ends before the peer's log begins.
+    /// - The logs seem to match, because their entries are twins.
+    /// - The peer needs a snapshot, which would erase its entries.
     fn send_proof_if_diverged(&mut self, peer: NodeId, theirs: LogPosition, timestamp: Timestamp) {
         let Some((prev, entries)) = self.proof_of_divergence(theirs, timestamp) else { return };
         let Role::Leader(leader) = &mut self.role else { return };
@@ -117,8 +126,9 @@ impl Node {
         }
     }
 
-    /// A part of this log that no log with the committed entry `theirs` can have, as the `prev` and
-    /// the entries of an AppendEntries. `None` if this node can show no such part.
+    /// The `prev` and the entries of a proof: a part of this log that contradicts the committed
+    /// entry `theirs`. Returns `None` if the logs agree, or if this node lacks the entries to show
+    /// that they do not.
     fn proof_of_divergence(
         &self,
         theirs: LogPosition,
@@ -147,9 +157,11 @@ impl Node {
         Some((prev, Entries::from_iter([own.clone()])))
     }
 
-    /// The first leader whose log has contradicted this node's committed entries, which only disks
-    /// that lose synced data can cause. The node keeps its entries, but its state is no longer that
-    /// of the cluster. **Serve no more reads, and do not restart it**: it may have the only copy.
+    /// The first leader whose log has contradicted this node's committed entries, if any. Only
+    /// disks that lose synced data can cause that.
+    ///
+    /// The node keeps its entries, but its state is no longer that of the cluster. **Serve no more
+    /// reads, and do not restart the node**: it may have the only copy of those entries.
     #[doc(alias("rollback", "divergence"))]
     #[must_use]
     pub const fn contradicted_by(&self) -> Option<NodeId> {
@@ -181,15 +193,16 @@ impl Node {
         origin.cluster.is_none() && has_recorded_directory
     }
 
-    /// Applies the first rule to a log that ends at `last`, and that could otherwise be elected. If
-    /// it ends before the reported entry, emits an event and returns that entry.
+    /// Applies the first rule to a candidate whose log ends at `last`. If the election is blocked,
+    /// this emits an event and returns the reported entry that the log lacks. Because of the event,
+    /// call this only if the candidate could otherwise be elected.
     pub(super) fn block_election_of(&mut self, last: LogPosition) -> Option<LogPosition> {
         let PeerCommit { peer, position } = self.peer_commit?;
         if last >= position {
             return None;
         }
         // An only voter is exempt. No other node could lead, and its operator may have accepted
-        // the loss.
+        // that the entry is lost.
         let is_only_voter = self.membership().is_quorum(|id| id == self.config.id);
         if is_only_voter {
             return None;
@@ -198,8 +211,9 @@ impl Node {
         Some(position)
     }
 
-    /// Whether a log with an entry at this position lacks one that is committed here. Terms never
-    /// fall along a log, so this can tell even where this node does not have the entry.
+    /// Whether another log, which has an entry at `position`, must lack an entry that is committed
+    /// here. Terms never fall along a log, so this can be decided even for some indexes at which
+    /// this node has no entry.
     pub(super) fn contradicts_commit(&self, position: LogPosition) -> bool {
         if position.index > self.commit_index {
             // An entry after the commit index cannot have a lower term than the last committed one.
@@ -207,11 +221,13 @@ impl Node {
         }
         match self.known_term_at(position.index) {
             Some(term) => term != position.term,
-            // The entry is compacted and its term forgotten, but that was at most the base's term.
+            // This node has compacted its entry and forgotten the term. But the entry came before
+            // the log's base, so its term was at most that of the base.
             None => position.term > self.log.base().term,
         }
     }
 
+    /// The term at `index`, from the log or from the remembered terms of compacted entries.
     fn known_term_at(&self, index: LogIndex) -> Option<Term> {
         self.log.term_at(index).or_else(|| self.compacted_terms.term_at(index))
     }
@@ -229,8 +245,7 @@ impl Node {
         overlap.any(|entry| self.contradicts_commit(entry.position()) || self.has_twin_of(entry))
     }
 
-    /// Whether this log has another entry at the same position. Old copies of disks have forgotten
-    /// their votes, so they can elect a second leader of a term.
+    /// Whether this log has a twin of `entry`.
     fn has_twin_of(&self, entry: &Entry) -> bool {
         let Some(own) = self.log.get(entry.index) else { return false };
         if own.term != entry.term {

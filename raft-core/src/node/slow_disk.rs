@@ -1,16 +1,17 @@
 //! A leader steps down if its disk is much slower than those of the others.
 //!
-//! The disk is judged by comparison. That a sync takes long is no reason to depose a leader,
-//! because the next leader may be as slow. The reason is that a majority has stored entries without
-//! it, and stays ahead for much longer than a commit, or a single slow sync, takes.
+//! A slow sync alone is no reason to depose a leader, because the next leader may be as slow. So
+//! the leader's disk is compared with the others. It is too slow if a majority has committed
+//! entries without it, and it stays behind for much longer than a commit normally takes.
 //!
 //! The yardstick is the *commit latency*: how long entries take from this node's log to their
 //! commit. The first half of this file measures it, and the second half judges the disk:
 //!
-//! 1. When the commit index passes this node's durable index, it becomes the disk's *goal*.
-//! 2. If the disk does not reach the goal within `disk_timeout`, it has *missed* the goal, and
-//!    counts as *overtaken*.
-//! 3. A leader gets a *grace* of `STALL_GRACE` on top of that, and then steps down.
+//! 1. When the commit index passes this node's durable index, that commit index becomes the disk's
+//!    *goal*. Once the disk reaches a goal, the commit index of that moment is the next goal.
+//! 2. If the disk does not reach a goal within `disk_timeout`, it has *missed* the goal, and counts
+//!    as *overtaken*.
+//! 3. A leader waits for a further time, the *grace* of `STALL_GRACE`, and then steps down.
 
 use core::time::Duration;
 
@@ -24,32 +25,38 @@ use crate::types::{Instant, LogIndex};
 /// would be too few: the node may be in the middle of another sync, and syncs vary.
 const CATCH_UP_COMMITS: u32 = 3;
 
-/// A healthy disk may stall for so long now and then, and so may that of a successor. The commit
-/// latency does not show such stalls, because the quicker majority commits meanwhile.
+/// The grace. Even a healthy disk stalls for this long now and then, so such a stall is no reason
+/// to change the leader. The commit latency does not allow for these stalls, because the other
+/// nodes commit meanwhile.
 const STALL_GRACE: Duration = Duration::from_secs(2);
 
-/// The commit latency is forgotten so many election timeouts after a commit last came near it. A
-/// group with few writes would otherwise keep it long after the slowness has ended.
+/// The commit latency is forgotten after this many election timeouts, unless a commit confirms it
+/// by taking at least half as long. In a group with few writes, a high estimate would otherwise
+/// stay long after the slowness has ended.
 const MEMORY_TIMEOUTS: u32 = 100;
 
 /// A commit that is so many times quicker than the commit latency shows that the slowness has
 /// ended.
 const FAR_QUICKER: u32 = 16;
 
-/// Entries are committed, and not yet on this node's disk.
+/// The goal of a disk that lacks committed entries. The disk counts as overtaken only once it has
+/// missed this goal.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Overtaken {
     /// The index that the disk must reach: the commit index at the time `since`.
     goal: LogIndex,
     since: Instant,
-    /// Goals that are missed in a row share one grace. If each had its own, a disk that is steadily
-    /// too slow, but reaches each goal within the grace, would never depose its leader.
+    /// When the grace ends. `disk_timeout` counts from here, or from `since` if that is later.
+    ///
+    /// Goals that are missed in a row share one grace. If each goal had its own, a disk could be
+    /// late for every goal, by less than the grace, and its leader would never step down.
     grace_ends: Instant,
 }
 
 impl Overtaken {
-    /// For model checkers. A leader's deadline counts from the later of the two times, so one time
-    /// stands for both.
+    /// For model checkers, which have no clock: reduces the times to whether the deadline has
+    /// passed. The deadline depends only on the later of the two times, so `since` takes that time,
+    /// and `grace_ends` is cleared.
     pub(super) fn normalize_time(&mut self, normalizer: TimeNormalizer, timeout: Duration) {
         self.since = self.since.max(self.grace_ends);
         self.grace_ends = Instant::default();
@@ -58,16 +65,20 @@ impl Overtaken {
 }
 
 impl Node {
-    /// How long entries have lately taken from this node's log to their commit, at the most.
+    /// How long the slowest of the recent entries took from this node's log to their commit.
     ///
-    /// The result is at most 16 election timeouts. It is zero if no commit has taken at least half
-    /// as long for 100 election timeouts. A commit that takes less than a sixteenth of it resets
-    /// it.
+    /// The result is at most 16 election timeouts. Two things end a high estimate:
+    ///
+    /// - It drops to zero after 100 election timeouts in which no commit took at least half as
+    ///   long.
+    /// - It is *reset* by a commit that takes less than a sixteenth as long, and starts again from
+    ///   that commit.
     #[must_use]
     pub fn commit_latency(&self) -> Duration {
         self.commit_estimate().get()
     }
 
+    /// The estimate of the commit latency, which is zero once it has expired.
     pub(super) fn commit_estimate(&self) -> Estimate {
         if self.now < self.commit_time_expiry {
             self.commit_time.estimate
@@ -81,8 +92,8 @@ impl Node {
         if self.now < self.commit_time_expiry { self.former_commit_time } else { Duration::ZERO }
     }
 
-    /// Updates the commit latency, if the entry that is being timed is committed. Call this when
-    /// the commit index has risen.
+    /// Call this when the commit index has risen. `commit_time` times one entry at a time. If that
+    /// entry is committed, this updates the commit latency.
     pub(super) fn measure_commit(&mut self) {
         let Some(took) = self.commit_time.stop_at(self.commit_index.0, self.now) else { return };
         let mut estimate = self.commit_estimate();
@@ -104,12 +115,13 @@ impl Node {
         self.commit_time.estimate = estimate;
     }
 
-    /// Whether this node's disk is clearly slower than those of a majority: it has lacked committed
-    /// entries for an election timeout, and for three [commit latencies](Self::commit_latency). A
-    /// leader steps down if its disk still does not keep up two seconds later.
+    /// Whether this node's disk is clearly slower than those of a majority. That is so when it has
+    /// lacked a committed entry for an election timeout, or for three [commit
+    /// latencies](Self::commit_latency) if that is longer. A leader steps down if its disk still
+    /// does not keep up two seconds later.
     ///
-    /// After a reset of the commit latency, its former value still counts here, for a wait of at
-    /// most two seconds. Each further commit halves that value.
+    /// If a quick commit has just reset the commit latency, the disk still gets three times the old
+    /// latency, but at most two seconds. Each further commit halves the old latency.
     #[must_use]
     pub fn is_disk_overtaken(&self, now: Instant) -> bool {
         let Some(Overtaken { since, .. }) = self.overtaken else { return false };
@@ -119,8 +131,9 @@ impl Node {
     /// The time that the disk has to reach its goal.
     ///
     /// Where syncs vary widely, one commit can be quick by chance, and reset the commit latency.
-    /// That must depose no leader, so the former latency still counts. But it counts for at most
-    /// `STALL_GRACE`, because the slowness may really have ended, and this disk may hang.
+    /// That must depose no leader, so the timeout by the former latency still applies. But the
+    /// slowness may really have ended, and then a hanging disk should be noticed soon. So the
+    /// former timeout is capped at `STALL_GRACE`.
     fn disk_timeout(&self) -> Duration {
         let former_timeout = self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS);
         self.catch_up_timeout().max(former_timeout.min(STALL_GRACE))
@@ -154,7 +167,8 @@ impl Node {
         self.overtaken = Some(Overtaken { goal: self.commit_index, since: self.now, grace_ends });
     }
 
-    /// When a leader steps down, unless its disk reaches the goal first.
+    /// When a leader steps down, unless its disk reaches the goal first. Without a goal this is
+    /// `FAR_FUTURE`, which means never.
     pub(super) fn disk_stall_deadline(&self) -> Instant {
         let Some(Overtaken { since, grace_ends, .. }) = self.overtaken else {
             return Instant::FAR_FUTURE;

@@ -1,12 +1,16 @@
 //! Time abstraction: removes time from a node's state, for model checkers, which try every order of
 //! events instead of measuring time.
 //!
-//! With time, a node would have infinitely many states, but the order of two points in time matters
-//! only in a few places. An [`Alarm`] stands for one kind of timer, and fires at a fixed time of
-//! its own, shortly after [`Alarm::ORIGIN`]. [`Node::normalize_time`] sets the clock back to that
-//! origin, and moves every deadline that the node remembers: to the origin if it has passed, and
-//! else to the time of its alarm. So the caller decides which alarm fires next, without moving any
-//! other, and can try every order in which alarms can fire.
+//! With real times, a node would have infinitely many states. But all that matters about a deadline
+//! is whether it has passed. So after each step the checker calls [`Node::normalize_time`], which
+//! replaces every time in the node by one of a few fixed times:
+//!
+//! - The clock, and each deadline that has passed, become [`Alarm::ORIGIN`].
+//! - Each pending deadline becomes the time of its [`Alarm`]. An alarm stands for one kind of
+//!   timer, such as the election timer, and has a fixed time shortly after the origin.
+//!
+//! To *fire* an alarm, the checker steps the node at that alarm's time. The next normalization sets
+//! the clock back, so the checker can try every order in which alarms can fire.
 
 use core::time::Duration;
 
@@ -17,14 +21,16 @@ use crate::latency::Stopwatch;
 use crate::random::Random;
 
 impl Node {
-    /// Time abstraction for model checking: normalizes every deadline of this node. One that has
-    /// expired when `passed` fires, or by [`Alarm::ORIGIN`] if that is `None`, moves to the past;
-    /// any other moves to where its [`Alarm`] fires (so a deadline that was set just now expires
-    /// only in the next call). This also resets the random numbers and the measured latencies, and
-    /// sets the clock to [`Alarm::ORIGIN`].
+    /// Time abstraction for model checking: sets the clock to [`Alarm::ORIGIN`], and normalizes
+    /// every deadline of this node. This also resets the random numbers and the measured latencies.
+    ///
+    /// `passed` is the alarm that has just fired, or `None` if no time has passed. A deadline up to
+    /// that alarm's time has expired, and moves to the origin. Any later deadline moves to the time
+    /// of its own [`Alarm`]. So a deadline that the last step has set can expire only in a later
+    /// step.
     ///
     /// # Panics
-    /// If leases are on: a lease is made of nothing but time.
+    /// If leases are on. A lease is safe only because of real durations, which this would discard.
     pub fn normalize_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
         let expired_up_to = match passed {
@@ -53,8 +59,9 @@ impl Node {
         self.commit_time_expiry = Alarm::ORIGIN;
         match (&self.role, &mut self.overtaken) {
             (Role::Leader(_), Some(overtaken)) => overtaken.normalize_time(normalizer, timeout),
-            // `overtaken` notes that the disk lacks committed entries. Only a leader acts on that,
-            // and a new leader has all its entries on disk, so the other roles can forget it.
+            // `overtaken` times how long the disk has lacked committed entries. Only a leader acts
+            // on that. A node that becomes the leader has all its entries on disk, so in the other
+            // roles the timer can be dropped.
             _ => self.overtaken = None,
         }
 
@@ -63,10 +70,12 @@ impl Node {
             Role::PreCandidate(_) | Role::Candidate(_) => {}
             Role::Leader(leader) => {
                 normalizer.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
+                // Leases are off, so the times that the leader has noted for one are never used.
                 leader.lease.clear();
                 leader.round_trip = Stopwatch::default();
-                // Without these two extensions, the leader steps down as soon as a majority counts
-                // as silent. So `Alarm::Quorum` alone stands for both timeouts.
+                // The next two fields make a leader wait longer for a majority than it takes a
+                // single peer to count as silent. With both cleared, the two timeouts are equal,
+                // and `Alarm::Quorum` can stand for both.
                 leader.quorum_timeout_min = Duration::ZERO;
                 leader.excused_until = Alarm::ORIGIN;
                 if let Some(transfer) = &mut leader.transfer {

@@ -1,13 +1,16 @@
-//! Leadership transfer (thesis §3.10): `transfer_leadership` → the target catches up, while the
-//! leader refuses proposals → `send_timeout_now` → `on_timeout_now` at the target, which
-//! campaigns with the leader's consent.
+//! Leadership transfer (thesis §3.10), in three steps:
+//!
+//! 1. `start_transfer` chooses the target. The leader refuses proposals while the target catches
+//!    up.
+//! 2. `send_timeout_now` tells the target to campaign.
+//! 3. The target does so in `on_timeout_now`. Its requests say that the leader has consented.
 //!
 //! If the target does not take over in time, the leader goes on leading. But it cannot take back
 //! its consent: the TimeoutNow may still arrive, and the voters would then elect the target without
 //! waiting for a timeout. So the leader has no lease for the rest of the term.
 //!
-//! A leader that cannot stay, because it has lost its vote or its disk hangs, does not wait for a
-//! target to catch up. It steps down at once, and sends TimeoutNow only if a successor is ready
+//! A leader that is no longer a voter, or whose disk hangs, cannot wait for a target to catch up.
+//! It steps down at once, and sends TimeoutNow only if a successor is ready
 //! (`step_down_and_transfer`).
 //!
 //! A node is *loading* while its state machine lags far behind the log. As the leader it would keep
@@ -49,6 +52,8 @@ impl Node {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
         }
 
+        // The target gets an election timeout, or three times as long as a commit takes if that is
+        // more.
         let deadline = self.now.after(self.catch_up_timeout());
         if let Role::Leader(leader) = &mut self.role {
             leader.transfer = Some(LeadershipTransfer { to, deadline, due: true });
@@ -58,14 +63,20 @@ impl Node {
     }
 
     /// Tells a leader how much the caller wants this peer as its successor. A higher number is
-    /// better, and 0 means that the peer is unwanted. It counts when the leader chooses a
-    /// successor itself:
+    /// better, and 0 means that the peer is unwanted. The preference counts whenever the leader
+    /// chooses a successor itself.
     ///
-    /// - Usually the leader takes, of the peers that are not loading their state, the one with the
-    ///   longest log, and the highest preference among equal logs. Peers that have a preference
-    ///   above 0 and all committed entries come first. If there are none, a peer with 0 can win.
-    /// - A leader that hands over because it is loading its state takes the highest preference
-    ///   whatever the log, because its target has time to catch up. It never takes a peer with 0.
+    /// As a rule, the leader compares the peers by these criteria, in this order. So an unwanted
+    /// peer can still be chosen.
+    ///
+    /// 1. The peer's state machine does not lag far behind the log.
+    /// 2. The peer has a preference above 0, and all committed entries.
+    /// 3. It has the longer log.
+    /// 4. It has the higher preference.
+    ///
+    /// A leader that hands over because its own state machine lags is the exception. It ranks the
+    /// preference above the length of the log, because the target has time to catch up. And it
+    /// never chooses an unwanted peer.
     pub fn note_preference(&mut self, peer: NodeId, preference: u16) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(peer)
@@ -74,12 +85,7 @@ impl Node {
         }
     }
 
-    /// The best of the peers that can take over. In this order, it counts that a peer
-    ///
-    /// 1. is not loading,
-    /// 2. is wanted: it has a preference above 0, and all committed entries,
-    /// 3. has more of the log on disk,
-    /// 4. has a higher preference.
+    /// The best of the peers that can take over, by the four criteria that `note_preference` lists.
     fn best_successor<'a>(&self, leader: &'a Leader) -> Option<&'a Progress> {
         let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
         let rank = |peer: &Progress| {
@@ -114,8 +120,10 @@ impl Node {
         let to = *to;
         let has_whole_log =
             leader.peers.iter().any(|peer| peer.id == to && peer.match_index == last);
+        // `due` limits TimeoutNow to one for each heartbeat; see `rearm_timeout_now`.
         if *due && has_whole_log {
             *due = false;
+            // From here on the target may be elected at any moment, so the lease is void.
             leader.lease.revoke();
             self.send(to, Message::TimeoutNow);
         }
@@ -128,11 +136,12 @@ impl Node {
         }
     }
 
+    /// When the leader gives up its transfer. Without a transfer this is `FAR_FUTURE`, or never.
     pub(super) fn transfer_deadline(leader: &Leader) -> Instant {
         leader.transfer.as_ref().map_or(Instant::FAR_FUTURE, |transfer| transfer.deadline)
     }
 
-    /// Ends a transfer whose target did not take over in time.
+    /// Ends the transfer in progress, if there is one, and reports it as failed.
     pub(super) fn abort_transfer(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(LeadershipTransfer { to, .. }) = leader.transfer {
@@ -141,16 +150,18 @@ impl Node {
         }
     }
 
-    /// Steps down if this leader no longer has a vote (thesis §4.2.2). Its last messages have just
-    /// told the others that the configuration without it is committed.
+    /// Steps down if a committed configuration no longer has this leader as a voter (thesis
+    /// §4.2.2). `poll` calls this after replication, so that the leader's last messages tell the
+    /// others of that commit.
     pub(super) fn step_down_if_not_voter(&mut self) {
         if !self.is_committed_as_non_voter() {
             return;
         }
         self.step_down_and_transfer();
 
-        // Nobody sends entries to a node that is no member at all. So it never learns whether its
-        // open proposals are committed.
+        // A former leader that stays as a learner still receives entries, and learns the fate of
+        // its open proposals. A node that is no member at all never will, so it reports them as
+        // unknown.
         if !self.membership().contains(self.config.id) {
             let unknown = |(first, last)| ProposalOutcome { first, last, fate: Fate::Unknown };
             self.proposal_outcomes.extend(self.proposals.drain(..).map(unknown));
