@@ -1,9 +1,9 @@
 //! Offers columns to a user who has to say where the player or the score is.
 //!
-//! Each offer is a line with an option, the first cells of its columns, and the number of different
-//! players that it would give. The player may be several columns, its `parts`, joined with spaces.
-//! To count the players of any such combination without reading the file again, the *census* keeps
-//! a hash of every cell.
+//! Each offer is a line with an option and the first cells of its columns. An offer for the player
+//! also has the number of different players that it would give. The player may be several columns,
+//! its `parts`, joined with spaces. To count the players of any such combination without reading
+//! the file again, the *census* keeps a hash of every cell.
 
 use std::cmp::Reverse;
 

@@ -45,8 +45,8 @@ impl Lines {
             2 * names.len() > lines.len()
                 && !names.iter().any(|(name, _)| normalize_name(name) == "score")
         };
-        // A plain line has only the columns 1 and 2, so an option that chooses another rules it
-        // out.
+        // A plain line has only two columns. Unless the score is first, the options may choose only
+        // column 1 for the player and column 2 for the score.
         let is_player_first = options.player_column.as_deref().is_none_or(|it| it == "1")
             && options.score_column.as_deref().is_none_or(|it| it == "2");
         if !is_score_first && !is_player_first {

@@ -5,7 +5,7 @@
 //! So an import *asks*, which means that it stops and offers columns that tell the rows apart, only
 //! on one of three signs:
 //!
-//! - Rows with the same name have different ids.
+//! - Rows with the same name have different ids, or there are too many names to compare their ids.
 //! - A *neighbour*, a column that may have the rest of the name, differs between such rows.
 //! - The file looks like a list of results, which has one row for each person.
 //!
@@ -90,8 +90,8 @@ impl NameTally {
     }
 
     /// The notice that rows with the same name count as one player. `None` if no name repeats, or
-    /// if the file has nothing else that could tell the rows apart. `accepted` is the number of
-    /// rows that were not refused.
+    /// if the rows have nothing but a player and a score. `accepted` is the number of rows that
+    /// were not refused.
     pub(crate) fn notice(
         &self,
         columns: &Columns,

@@ -77,7 +77,8 @@ impl Notation {
                 }
                 Some(format!("{seconds}.{hundredths}"))
             }
-            // A gap such as `+4.25` counts seconds, even where `19.05` means `19:05`.
+            // In a column that has times with colons, a gap such as `+4.25` counts seconds, even if
+            // `19.05` means `19:05` there.
             _ if is_gap => {
                 Self { numbers_are_clocks: false, ..*self }.usual_spelling(text, &cells.kind)
             }

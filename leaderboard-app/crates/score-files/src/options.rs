@@ -28,7 +28,7 @@ pub struct Options {
     pub board_scale: Option<Scale>,
     /// The board's name, for advice.
     pub board_name: Option<String>,
-    /// Whether the board already has scores, so that its number of decimals cannot change.
+    /// Whether the board already has scores, whose unit would change with its number of decimals.
     pub board_has_scores: bool,
     pub separator: Option<Separator>,
     /// The list or object with the rows of a JSON file, as in `levels.easy`.

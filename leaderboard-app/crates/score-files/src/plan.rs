@@ -79,8 +79,8 @@ impl ReadingPlan {
                 return fatal_error(1, "the rows are from an import with another --scale: omit it");
             }
             options.scale = list.scale.or(options.scale);
-            // A list of refused rows is a small part of another file, so neither the sizes of its
-            // scores nor their sums are evidence.
+            // A list of refused rows is a small part of another file, so the sizes of its scores
+            // are no evidence, and a total in it need not match their sum.
             findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }

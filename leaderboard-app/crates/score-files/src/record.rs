@@ -102,8 +102,8 @@ pub(crate) fn is_rounded_id(name: &str) -> bool {
     name.contains('+') && name.contains("E+") && is_number(name)
 }
 
-/// Whether a text is a spreadsheet's error as it is saved in CSV, in any language: `#N/A`, `#REF!`,
-/// or the German `#BEZUG!` and `#NV`.
+/// Whether a text is a spreadsheet's error as it is saved in CSV, such as `#N/A`, `#REF!`, or the
+/// German `#BEZUG!` and `#NV`.
 pub(crate) fn is_error_text(text: &str) -> bool {
     text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
         && !text.contains(char::is_lowercase)

@@ -79,7 +79,7 @@ impl Table {
             may_name_players(it) || is_part_of_name(it) || chosen.contains(&normalize_name(it))
         };
         // `--header-lines` alone is no proof, because the user may have counted only a title. It
-        // settles the matter if it says that there is no header, or includes a line with numbers.
+        // settles the matter if it says that there is no header, or ends at a `numbered_header`.
         let is_answered =
             options.header_lines.is_some_and(|it| it == 0 || self.numbered_header.is_some());
         let known = columns.names.iter().filter(|it| is_known_column(it) || is_attribute(it));
@@ -179,7 +179,7 @@ impl Table {
             return BadRow { score, metadata: None, display_name: None, ..row }.reject(why);
         }
 
-        // A total sums up other rows. In a list of refused rows, the reason in column 1 says so.
+        // A total sums up other rows. In a list of refused rows, the column `reason` says so.
         let is_total = options.totals != Some(Inclusion::Keep)
             && (score.is_aggregate || refused_list.is_some() && record.text(1) == TOTAL);
         // The cells of the name, without those in quotes: `"#N/A"` is taken literally.

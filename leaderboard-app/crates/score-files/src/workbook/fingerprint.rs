@@ -42,7 +42,7 @@ impl Fingerprint {
         }
 
         // Tabs and line breaks lead from the latest cell to this one. A row with values is padded
-        // to the sheet's width before it ends.
+        // to the sheet's width, unless it is the last.
         let (last_row, last_column) = self.last.unwrap_or_default();
         let mut repeat = |it: char, times: u32| self.text.extend((0..times).map(|_| it));
         if row > last_row {
