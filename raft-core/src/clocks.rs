@@ -73,8 +73,8 @@ impl Clocks {
         }
     }
 
-    /// Whether the peer has sent a message within the last two seconds. A live leader has, because
-    /// it sends heartbeats.
+    /// Whether the peer has sent a message within the last two seconds, as a leader does with every
+    /// heartbeat.
     #[must_use]
     pub fn is_recently_active(&self, now: Instant, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|offset| now < offset.last_heard.after(WINDOW))

@@ -9,8 +9,8 @@
 //! greater version of its own contact, it announces a version above that. So in the end, what a
 //! node says about itself wins over what others say about it.
 //!
-//! A wrong address is safe: it only costs a refused handshake, because
-//! [`Admission`](crate::transport::Admission) decides who is a member without looking at addresses.
+//! The address book does not decide who is a member. [`Admission`](crate::transport::Admission)
+//! does that in each handshake, so a wrong address normally costs only a refused handshake.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;

@@ -77,7 +77,7 @@ impl Restored {
     pub(crate) fn validate(&self) -> Result<(), StartError> {
         let mut last = self.base.position;
         for entry in &self.entries {
-            // `next` saturates, so it would accept the greatest index twice in a row.
+            // A corrupt index can have any value, so the addition must not panic.
             if entry.index.0 != last.index.0.wrapping_add(1) {
                 return Err(StartError::Gap { expected: last.index.next(), found: entry.index });
             }

@@ -46,8 +46,8 @@ pub struct LogMark {
 /// Writes must reach the disk in the order in which the node handed them out. Their receipts may
 /// come back in any order.
 ///
-/// If a write fails, make no receipt for it, and end the process. Without that receipt the node can
-/// send no further vote or acknowledgement.
+/// If a write fails, make no receipt for it, and end the process. Without that receipt, the node
+/// counts neither this write nor any later one as durable.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a write that is not made durable stops the node from promising anything"]
 pub struct Write {

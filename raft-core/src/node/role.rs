@@ -233,8 +233,8 @@ impl Node {
     /// Changes the role, and fails the reads that wait in the old one. Every change of role goes
     /// through here.
     fn change_role(&mut self, role: Role) {
-        // `backoff` measures how slowly pre-votes are answered, so that elections get enough time.
-        // A late answer counts for that only while the node stays a pre-candidate.
+        // A late answer to an earlier pre-vote can count for the current pre-vote, but only while
+        // the node stays a pre-candidate. `backoff` remembers the earlier pre-votes.
         if !matches!(role, Role::PreCandidate(_)) {
             self.backoff.close_pre_votes();
         }
