@@ -54,11 +54,11 @@ pub(crate) struct Requests {
     pub(crate) links: Arc<Links>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) applied: watch::Receiver<LogIndex>,
-    /// The cluster's clock, which also knows whether a peer has recently sent a message.
+    /// The cluster's clock. It is fed by the peers' messages, and so knows who has sent one lately.
     pub(crate) time: Arc<ClusterTime>,
     /// The limits that a command must meet to enter the log.
     pub(crate) accepts: CommandLimits,
-    /// What this node shares with its state machine.
+    /// What this node shares with its state machine. Unlike `links`, it is no network link.
     pub(crate) link: Arc<StateLink>,
     /// Cancelled when the node refuses new requests.
     pub(crate) draining: CancellationToken,
@@ -99,6 +99,9 @@ impl From<LeaderUnavailable> for ReadError {
     }
 }
 
+/// The driver's answer to a read. `Ok` means that the state machine may be read.
+type ReadAnswer = Result<(), ReadFailure>;
+
 /// Counts a request as in flight until it is dropped.
 struct InFlightGuard<'a>(&'a AtomicUsize);
 
@@ -115,8 +118,8 @@ impl Requests {
     }
 
     fn begin_request(&self) -> Result<InFlightGuard<'_>, LeaderUnavailable> {
-        // Incremented before the check, so that a stopping node either sees the request or the
-        // request fails.
+        // A stopping node waits for the requests in flight. The count rises before the check, so
+        // that a request either fails here or is waited for.
         self.in_flight.fetch_add(1, Ordering::AcqRel);
         let in_flight = InFlightGuard(&self.in_flight);
         self.refuse_if_stopping()?;
@@ -139,9 +142,9 @@ impl Requests {
         }
     }
 
-    /// Tells the driver that a request has not reached the leader. An idle follower has no election
-    /// timer, and only watches the leader's process. That process may be up although it has ceased
-    /// to lead this group, so the notice starts the timer.
+    /// Tells the driver that a request has not reached the leader, so that it starts its election
+    /// timer. A follower of an idle group has no such timer, and only watches whether the leader's
+    /// process is up. That process may be up although it has ceased to lead this group.
     fn suspect_leader(&self) {
         if self.may_quiesce {
             self.inbox.notify(Notice::LeaderSuspected);
@@ -160,13 +163,14 @@ impl Requests {
         let mut pause = PAUSE_MIN;
         loop {
             self.refuse_if_removed()?;
-            match self.submit_read(consistency, deadline).await? {
+            let answer = self.submit_read(consistency, deadline).await?;
+            match answer {
                 Ok(()) => {
                     self.meters.record_read(begin.elapsed());
                     return Ok(());
                 }
                 Err(ReadFailure::Busy) => return Err(ReadError::Busy),
-                Err(ReadFailure::NoLeader) => {}
+                Err(ReadFailure::NoLeader) => {} // Retried below.
             }
             self.wait_for_leader(deadline).await?;
             self.back_off(&mut pause, deadline).await?;
@@ -186,13 +190,13 @@ impl Requests {
         answer.map_err(|_| ReadError::Busy)
     }
 
-    /// Hands one read to the driver. The inner result is the driver's answer. The outer error means
-    /// that there is no answer, and is final.
+    /// Hands one read to the driver, and returns its answer. Fails if no answer will come, and then
+    /// the read is not retried.
     async fn submit_read(
         &self,
         consistency: Consistency,
         deadline: Instant,
-    ) -> Result<Result<(), ReadFailure>, ReadError> {
+    ) -> Result<ReadAnswer, ReadError> {
         let (waiter, answer) = oneshot::channel();
         self.inbox.try_push_read(Read { consistency, waiter }).map_err(|error| match error {
             QueueError::Full(_) => ReadError::Busy,
@@ -201,7 +205,7 @@ impl Requests {
         let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;
-            // A removed node gets no more entries, and no answer from the leader.
+            // This node was removed for good, so it gets no entries and no answer from the leader.
             Ok(_) = leadership.wait_for(|known| known.is_gone) => Err(ReadError::NotAMember),
             answer = timeout_at(deadline, answer) => match answer {
                 Ok(Ok(answer)) => Ok(answer),
@@ -214,9 +218,10 @@ impl Requests {
     /// Fails if this node was removed from the cluster. Such a node still knows its last leader,
     /// but does not hear from it.
     ///
-    /// `is_left_out` says that the node's log or its peers exclude it. The node still serves
-    /// requests while it hears the leader. `is_gone` says that its log excludes it, and that no
-    /// leader has sent it entries for a while.
+    /// A removal has two stages:
+    /// - `is_left_out`: the node's log or its peers exclude it. It still serves requests while it
+    ///   hears the leader.
+    /// - `is_gone`: its log excludes it, and no leader has sent it entries for a while.
     fn refuse_if_removed(&self) -> Result<(), LeaderUnavailable> {
         let Leadership { leader, is_left_out, is_gone } = *self.leadership.borrow();
         let hears_leader = match leader {
@@ -252,6 +257,7 @@ impl Requests {
             known = leadership.wait_for(is_settled) => {
                 // The sender is dropped only when the node has ended.
                 let known = known.map_err(|_| LeaderUnavailable::ShuttingDown)?;
+                // Without a leader, the wait has ended because this node is left out.
                 known.leader.ok_or(LeaderUnavailable::NotAMember)
             }
             () = self.draining.cancelled() => Err(LeaderUnavailable::ShuttingDown),

@@ -5,8 +5,8 @@
 //! that exceeds its allowance is closed.
 //!
 //! A health checker never begins the handshake, and may stay connected for months. So an allowance
-//! is *renewed*: its count begins anew while the connection has no open request, and so no unread
-//! bytes in the body of one.
+//! is *renewed* from time to time: its count returns to zero. That happens only while the
+//! connection has no open request, because the body of a request may hold unread bytes.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};

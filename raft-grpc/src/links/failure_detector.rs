@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use crate::inbox::Notice;
 use crate::links::groups::dispatch::GroupEndpoints;
 
-/// A host is down when it has been silent for this many keepalive intervals. Together they last an
-/// election timeout.
+/// A host is down when it has been silent for this many keepalive intervals. That many intervals
+/// make an election timeout.
 pub(crate) const KEEPALIVES_PER_TIMEOUT: u32 = 3;
 
 /// What this host knows of another node.
@@ -149,10 +149,10 @@ impl FailureDetector {
     fn update<T>(&self, change: impl FnOnce(&mut DetectorState) -> T) -> T {
         let mut state = lock(&self.state);
         let outcome = change(&mut state);
-        let now = state.peers.iter().map(|(&id, peer)| (id, self.presence(peer)));
-        let now = Presences(Arc::new(now.collect()));
+        let presences = state.peers.iter().map(|(&id, peer)| (id, self.presence(peer)));
+        let presences = Presences(Arc::new(presences.collect()));
         let is_new = self.published.send_if_modified(|published| {
-            let before = std::mem::replace(published, now);
+            let before = std::mem::replace(published, presences);
             before != *published
         });
         drop(state);

@@ -27,12 +27,22 @@ pub(crate) async fn probe_then_execute(
     deadline: Instant,
 ) -> Result<AdminOutcome, OrderError> {
     if let Err(refusal) = probe_member(identity, group, order, deadline).await {
-        // The refusal advises the operator to remove the member. Only a confirmed leader may say
-        // so: a newer leader may have replaced that member already.
+        // This error advises the operator to remove the member. Only a confirmed leader may say so:
+        // a newer leader may have replaced that member already.
         admin_requests.confirm_leadership(deadline).await?;
         return Err(refusal);
     }
 
+    execute_with_retries(identity, admin_requests, order, deadline).await
+}
+
+/// Executes the request, and retries a transfer of leadership over slow links.
+async fn execute_with_retries(
+    identity: &LocalNode,
+    admin_requests: &AdminSender,
+    order: &LeaderRequest,
+    deadline: Instant,
+) -> Result<AdminOutcome, OrderError> {
     // A transfer of leadership is refused if the leader has not heard from the target. Over slow
     // links, a new leader needs longer to hear from all voters than one transfer waits. So such a
     // transfer is retried for a while.
@@ -68,16 +78,17 @@ async fn probe_member(
 
     let members = identity.lock_admission().membership(group).cloned();
     let recorded_directory = members.as_ref().and_then(|members| members.directory(id));
-    // Any node may take an id that is neither a voter's nor bound to a directory.
+    // An id is free for any node, unless it has a recorded directory or belongs to a voter.
     let is_id_taken =
         recorded_directory.is_some() || members.is_some_and(|members| members.is_voter(id));
-    // The first choice among the member's addresses, as after zero failed attempts.
-    let known_address = identity.book.address_to_dial(id, 0);
+    let earlier_failures = 0;
+    let known_address = identity.book.address_to_dial(id, earlier_failures);
     let Some(address) = given_address.or(known_address.as_ref()) else {
         return Ok(());
     };
     // There is nothing to check for a free id, and nothing to call at an invalid address.
-    if !is_id_taken || !is_valid_contact(address, "") {
+    let no_metadata = "";
+    if !is_id_taken || !is_valid_contact(address, no_metadata) {
         return Ok(());
     }
 
@@ -94,17 +105,20 @@ async fn probe_member(
         // This node refuses the node that has answered.
         Err(LinkError::Refused(_)) => false,
         // No node has answered, or the node has refused this one.
-        Err(why) => match why.refusal().map(|it| it.reason) {
-            None
-            | Some(RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version) => {
-                // The node's identity remains unknown. A member with a recorded directory passes
-                // only at its known address, because a new address needs proof.
-                recorded_directory.is_none() || known_address.as_ref() == Some(address)
-            }
+        Err(why) => match why.refusal() {
             // The member is this node, which has called itself.
-            Some(RefusalReason::Itself) => true,
-            Some(_) => false,
+            Some(refusal) if refusal.reason == RefusalReason::Itself => true,
+            Some(refusal) if !leaves_identity_unknown(refusal.reason) => false,
+            // The node's identity remains unknown. A member with a recorded directory passes only
+            // at its known address, because a new address needs proof.
+            _ => recorded_directory.is_none() || known_address.as_ref() == Some(address),
         },
     };
     if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }
+}
+
+/// Whether the member itself might refuse this node for such a reason: it is not ready yet, it has
+/// yet to reach this node at its address, or it runs an incompatible version.
+const fn leaves_identity_unknown(reason: RefusalReason) -> bool {
+    matches!(reason, RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version)
 }

@@ -75,9 +75,9 @@ impl ReceiptTimer {
     /// whether the peer is behind a slow link.
     pub(crate) fn is_stalled_relative_to(&self, other: &Self, is_slow: bool) -> bool {
         let limit = if is_slow { SLOW_STALLED_AFTER } else { STALLED_AFTER };
-        let (own, other) = (*self.lock_start_time(), *other.lock_start_time());
-        match (own, other) {
-            (Some(own), Some(other)) => other >= own + limit,
+        let (own_start, other_start) = (*self.lock_start_time(), *other.lock_start_time());
+        match (own_start, other_start) {
+            (Some(own_start), Some(other_start)) => other_start >= own_start + limit,
             _ => false,
         }
     }

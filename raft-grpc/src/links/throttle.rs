@@ -47,38 +47,38 @@ impl Throttle {
 #[derive(Debug, Default)]
 pub(crate) struct LogDeduplicator {
     /// The texts that were written lately, each with its time, the oldest first.
-    told: Mutex<VecDeque<(String, Instant)>>,
+    recent: Mutex<VecDeque<(String, Instant)>>,
 }
 
 /// How long the same text is suppressed.
 const REPEATED_AFTER: Duration = Duration::from_mins(1);
 
 /// How many different texts are remembered.
-const WORDS_MAX: usize = 16;
+const TEXTS_MAX: usize = 16;
 
 impl LogDeduplicator {
-    /// Calls `write` to log a line, unless a line with the text `words` was written lately. `write`
+    /// Calls `write` to log a line, unless a line with this `text` was written lately. `write`
     /// returns whether it wrote the line. If another limit suppressed the line, the next call tries
     /// again.
-    pub(crate) fn log_once(&self, words: &str, write: impl FnOnce() -> bool) {
-        self.log_once_at(words, Instant::now(), write);
+    pub(crate) fn log_once(&self, text: &str, write: impl FnOnce() -> bool) {
+        self.log_once_at(text, Instant::now(), write);
     }
 
     /// `log_once` at a given time.
-    fn log_once_at(&self, words: &str, now: Instant, write: impl FnOnce() -> bool) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.retain(|(_, at)| now.saturating_duration_since(*at) < REPEATED_AFTER);
-        if told.iter().any(|(known, _)| known == words) {
+    fn log_once_at(&self, text: &str, now: Instant, write: impl FnOnce() -> bool) {
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.retain(|(_, at)| now.saturating_duration_since(*at) < REPEATED_AFTER);
+        if recent.iter().any(|(known, _)| known == text) {
             return;
         }
         let is_written = write();
         if !is_written {
             return;
         }
-        if told.len() == WORDS_MAX {
-            told.pop_front();
+        if recent.len() == TEXTS_MAX {
+            recent.pop_front();
         }
-        told.push_back((words.to_owned(), now));
+        recent.push_back((text.to_owned(), now));
     }
 }
 
@@ -115,6 +115,6 @@ mod tests {
         for number in 0..1000 {
             repeats.log_once_at(&number.to_string(), start + Duration::from_secs(200), || true);
         }
-        assert_eq!(repeats.told.lock().unwrap().len(), WORDS_MAX);
+        assert_eq!(repeats.recent.lock().unwrap().len(), TEXTS_MAX);
     }
 }

@@ -99,7 +99,7 @@ fn describe_tls_error(error: &io::Error) -> String {
 }
 
 /// Whether a connection that begins with this byte uses TLS. Plaintext HTTP/2 never begins so: a
-/// client begins with `P`, and a server with the high byte of the length of its short settings.
+/// client begins with `P`, and a server with the high byte of a short frame's length.
 pub(crate) fn is_tls_first_byte(first: u8) -> bool {
     first == TLS_HANDSHAKE || first == TLS_ALERT
 }
@@ -185,23 +185,23 @@ impl Service<Uri> for PeerConnector {
         let mut this = self.clone();
         Box::pin(async move {
             let stream = this.dial(uri).await?;
-            let (transport, is_checked) = match this.tls {
-                None => (Transport::Plain(stream), false),
-                Some(tls) => (tls.connect(stream).await?, true),
+            let must_check_first_byte = this.tls.is_none();
+            let transport = match this.tls {
+                None => Transport::Plain(stream),
+                Some(tls) => tls.connect(stream).await?,
             };
-            Ok(TokioIo::new(OutgoingConnection { transport, is_checked }))
+            Ok(TokioIo::new(OutgoingConnection { transport, must_check_first_byte }))
         })
     }
 }
 
-/// A connection that this node has opened. On a plaintext connection the first byte shows whether
-/// the other side uses TLS, which HTTP/2 would report as a frame of the wrong size.
+/// A connection that this node has opened. On a plaintext connection, the first byte that arrives
+/// is checked, because it shows whether the other side uses TLS. HTTP/2 would report that mistake
+/// only as a frame of the wrong size.
 #[derive(Debug)]
 pub(crate) struct OutgoingConnection {
     transport: Transport,
-    /// Whether the first byte has been checked. A TLS connection needs no check, and begins with
-    /// true.
-    is_checked: bool,
+    must_check_first_byte: bool,
 }
 
 impl AsyncRead for OutgoingConnection {
@@ -213,10 +213,10 @@ impl AsyncRead for OutgoingConnection {
         let this = self.get_mut();
         let before = buffer.filled().len();
         let read = Pin::new(&mut this.transport).poll_read(cx, buffer);
-        if !this.is_checked
+        if this.must_check_first_byte
             && let Some(&first) = buffer.filled().get(before)
         {
-            this.is_checked = true;
+            this.must_check_first_byte = false;
             if is_tls_first_byte(first) {
                 let why = "it speaks TLS, and this node was started without";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));

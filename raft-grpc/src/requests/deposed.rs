@@ -19,7 +19,7 @@ use crate::inbox::pending::ProposalFailure;
 /// of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
 
-/// The bounds of the time for which a deposed leader may be silent.
+/// The bounds of the *grace*: the time for which a deposed leader may be silent.
 const GRACE_MIN: Duration = Duration::from_millis(500);
 const GRACE_MAX: Duration = Duration::from_millis(2500);
 
@@ -32,8 +32,7 @@ const APPLY_LAG_MAX: Duration = Duration::from_secs(6);
 
 impl Requests {
     /// Waits for the answers of `leader`, unless it was deposed and will not answer. Returns the
-    /// error for the commands that were sent and have no answer. If all commands have an answer,
-    /// the returned value applies to none of them.
+    /// error for each command that was sent and is still without an answer.
     pub(super) async fn await_forwarded(
         &self,
         leader: NodeId,
@@ -44,7 +43,7 @@ impl Requests {
         let known_at_start = self.leadership.borrow().leader;
         let are_all_answered = answers.wait_until(deadline.min(begun + USUAL_WAIT)).await;
         if are_all_answered {
-            return Unknown::Timeout;
+            return Unknown::Timeout; // No command gets this error.
         }
 
         // Boxed, so that the future of every proposal stays small.
@@ -57,8 +56,8 @@ impl Requests {
             // Commands that have not left this node are in no log, so the successor may get them.
             answers.withdraw_queued(&ProposalFailure::NotLeader { hint: Some(successor) });
 
-            // A receipt needs a round trip. The wait so far is an estimate of a round trip, because
-            // it usually includes an election.
+            // The grace must cover the round trip of a ping. The wait so far serves as an estimate,
+            // because it usually includes an election, which takes round trips too.
             let grace = (begun.elapsed() + RECEIPT_DELAY).clamp(GRACE_MIN, GRACE_MAX);
             tokio::select! {
                 biased;
@@ -70,8 +69,8 @@ impl Requests {
         .await
     }
 
-    /// Returns `APPLY_LAG_MAX` after this node has applied its present log. The time does not count
-    /// before that, because a command may be slow on every node.
+    /// Waits until this node has applied its present log, and then for `APPLY_LAG_MAX`. The limit
+    /// begins only then, because a command may be slow on every node.
     async fn await_apply_lag_max(&self) {
         let last = self.status.borrow().raft.last.index;
         let mut applied = self.applied.clone();
@@ -81,8 +80,9 @@ impl Requests {
 
     /// Waits until this node knows a successor of `leader`. Returns `None` if this node has ended.
     ///
-    /// If a redirect has led to `leader`, then `known_at_start` may still be its predecessor, which
-    /// must not pass for a successor. So the known leader has to change first.
+    /// `known_at_start` is the leader that this node knew when it sent the commands. That is not
+    /// `leader` if another node has redirected the commands. It may then be the predecessor of
+    /// `leader`, and must not pass for a successor. So the known leader has to change first.
     async fn await_successor(
         &self,
         leader: NodeId,

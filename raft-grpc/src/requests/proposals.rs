@@ -4,13 +4,15 @@
 //! their answers. Most batches need one round. Whatever its length, a round costs one permit of the
 //! load shedder, one timer and one wake-up. Each command has its own log entry and its own outcome.
 //!
+//! A *long* batch is one that is known to need several rounds.
+//!
 //! A command is *open* until it has its final outcome, and then *closed*. Only open commands are
 //! sent. **A command stays open only while it is certainly in no log**, so none is applied twice:
 //!
 //! | the answer in a round | the command |
 //! |---|---|
 //! | "I do not lead" | stays open for the next leader |
-//! | `Busy` | stays open if another command of the round was closed, or if the batch is long |
+//! | `Busy` | stays open if the round has closed another command, or if the batch is long |
 //! | any other, or none in time | is closed |
 
 use std::time::Duration;
@@ -47,7 +49,8 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
-    /// For a caller that has checked the command. Others use [`Requests::check`].
+    /// An open submission, for a caller that has itself checked that the command may enter the log.
+    /// Other callers use [`Requests::check`].
     pub(crate) fn unchecked(command: Bytes) -> Self {
         Self { command, outcome: Err(NotApplied::Timeout.into()), is_open: true }
     }
@@ -157,11 +160,16 @@ impl Requests {
         let command = &submission.command;
         if let Err(why) = self.accepts.check(command) {
             submission.close(Err(why.into()));
-        } else if self.link.layer.get().is_some_and(|layer| (layer.refuses)(command)) {
-            // A typed state machine may refuse further commands.
+        } else if self.is_refused_by_typed_layer(command) {
             submission.close(Err(NotApplied::UnknownCommand.into()));
         }
         submission
+    }
+
+    /// A typed state machine installs a *layer* on its node, with its own test for commands.
+    fn is_refused_by_typed_layer(&self, command: &Bytes) -> bool {
+        let Some(layer) = self.link.layer.get() else { return false };
+        (layer.refuses)(command)
     }
 
     /// Gives each open command its outcome. The timeout begins again after each round that has
@@ -171,19 +179,20 @@ impl Requests {
         // is recorded for a long batch is that of its last part.
         let mut begin = Instant::now();
         let bytes = batch.iter().map(|submission| submission.command.len()).sum();
-        let trail = trail::proposal_span(self.id, batch.len(), bytes);
+        let span = trail::proposal_span(self.id, batch.len(), bytes);
+        // Facts are for the invariants of a simulation. Outside one, reporting them does nothing.
         for submission in &*batch {
             node_facts::report(|| Fact::Proposed(submission.command.clone()));
         }
 
-        let sent = self.send_in_rounds(batch, &mut begin, timeout).instrument(trail.clone()).await;
+        let sent = self.send_in_rounds(batch, &mut begin, timeout).instrument(span.clone()).await;
         if let Err(why) = sent {
             for submission in batch.iter_mut().filter(|submission| submission.is_open) {
                 submission.close(Err(why.clone()));
             }
         }
 
-        self.report_outcomes(batch, &trail, begin.elapsed());
+        self.report_outcomes(batch, &span, begin.elapsed());
         if batch.iter().all(|submission| submission.outcome.is_err()) {
             // A refusal may come without any wait. A caller that retries at once would then never
             // yield its thread to the tasks that could end the overload.
@@ -191,9 +200,9 @@ impl Requests {
         }
     }
 
-    /// Reports the outcomes to the metrics and to the span `trail`. Also replaces `ShuttingDown` by
+    /// Reports the outcomes to the metrics and to the tracing span. Also replaces `ShuttingDown` by
     /// the more exact `LogMissing`, if that is why the node has stopped.
-    fn report_outcomes(&self, batch: &mut [Submission], trail: &Span, took: Duration) {
+    fn report_outcomes(&self, batch: &mut [Submission], span: &Span, took: Duration) {
         for Submission { command, outcome, .. } in &mut *batch {
             if let Err(ProposeError::NotApplied(why)) = outcome {
                 if *why == NotApplied::ShuttingDown && self.missing_log.get().is_some() {
@@ -204,7 +213,7 @@ impl Requests {
             self.meters.record_proposal(took, outcome);
         }
         let outcomes = batch.iter().map(|submission| submission.outcome.as_ref());
-        trail::log_answered(trail, outcomes.map(|outcome| outcome.map(|applied| applied.position)));
+        trail::log_answered(span, outcomes.map(|outcome| outcome.map(|applied| applied.position)));
     }
 
     /// Sends rounds until no command is open. An error is the outcome of all commands that are
@@ -217,7 +226,6 @@ impl Requests {
     ) -> Result<(), ProposeError> {
         let _in_flight = self.begin_request()?;
         let mut deadline = deadline_after(*begin, timeout);
-        // A long batch is one that is known to need several rounds. It waits out a `Busy`.
         let mut is_long = rest.len() > ROUND_COMMANDS_MAX;
         let mut commands_max = ROUND_COMMANDS_MAX;
         let mut pause = PAUSE_MIN;
@@ -240,16 +248,19 @@ impl Requests {
             }
 
             let now = Instant::now();
-            // Progress restarts the timeout.
-            if round.tally.applied_bytes > 0 && now < deadline {
+            let has_applied_in_time = round.tally.applied_bytes > 0 && now < deadline;
+            if has_applied_in_time {
                 // A node that stops waits for its requests, so a long batch must not go on.
                 self.refuse_if_stopping()?;
                 commands_max = next_round_size(round.closed, now - *begin, timeout);
+                // Progress restarts the timeout.
                 *begin = now;
                 deadline = deadline_after(now, timeout);
                 is_long = true;
             }
 
+            // At the deadline, the error tells what has used up the time. If the round has closed
+            // nothing, a redirect ends in `NoLeader` (from `back_off`), and a refusal in `Busy`.
             if now >= deadline && round.closed > 0 {
                 return Err(NotApplied::Timeout.into());
             } else if round.is_redirected {
@@ -284,6 +295,7 @@ impl Requests {
     }
 
     /// Sends the first open commands, as many as the load allows, and waits for all their answers.
+    /// `begin` tells the load shedder how long the commands have already waited for a leader.
     async fn send_round(
         &self,
         leader: NodeId,

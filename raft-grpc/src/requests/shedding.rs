@@ -11,11 +11,12 @@
 //! - A delay is *standing* if it exceeds a quarter of the budget. It indicates a standing queue,
 //!   which unlike a burst does not drain by itself.
 //! - A *batch* is so few bytes that one round trip and one sync serve them all.
+//! - An *epoch* is the time during which proposals go to the same leader.
+//! - An *outage* is a time without a leader. It says nothing about the capacity after it.
 //!
-//! A slow sync or round trip looks like a standing queue, but serves all waiting proposals at once.
-//! So only a timeout or a lagging state machine starts shedding. Even then one batch may wait,
-//! unless the state machine lags. An *outage*, a time without a leader, says nothing about the
-//! capacity after it.
+//! A standing delay alone does not start shedding, because a slow sync or round trip causes one
+//! too, and yet serves all waiting proposals at once. Only a timeout or a lagging state machine
+//! starts shedding. Even then one batch may wait, unless the state machine lags.
 //!
 //! | situation | the caller sees |
 //! |---|---|
@@ -34,9 +35,9 @@ use tokio::time::Instant;
 
 use crate::error::NotApplied;
 
-/// Overload can cause elections, so a new leader inherits the last sample. But the old leader may
-/// itself have been the cause of the delay. So an inherited sample counts as at least this many
-/// bytes, unless late answers have measured a lower capacity.
+/// The lower bound of the bytes in a sample that is inherited from an earlier epoch. A sample is
+/// inherited because overload can cause elections. It has this bound because the old leader may
+/// itself have been the cause of the delay.
 const INHERITED_BYTES_MIN: u64 = 64 << 10;
 
 /// The largest batch. So many bytes take hardly longer to send and to sync than one proposal does.
@@ -58,14 +59,14 @@ struct ProposalQueue {
     applied: u64,
     /// Where the last proposal went, unless there has been no leader since.
     leader: Option<NodeId>,
-    /// Counts the changes of `leader`.
+    /// The number of the present epoch.
     epoch: u64,
     /// Whether a proposal has succeeded in this epoch.
     has_succeeded: bool,
     /// The latest sample. Without a sample, every proposal is admitted.
     last: Option<LatencySample>,
-    /// The capacity, as measured by the last applied proposal: the bytes that were applied while it
-    /// waited. `None` unless that proposal was late, so a leader that hangs leaves no measurement.
+    /// The bytes that were applied while the last applied proposal waited, if that proposal was
+    /// late. A leader that hangs applies nothing, and so leaves no such measurement.
     capacity_bytes: Option<u64>,
     /// The latencies of the samples that have shown overload to some caller.
     congestion: RecentDelays,
@@ -86,13 +87,21 @@ pub(crate) struct ApplyProgress {
     pub(crate) applied: LogIndex,
 }
 
-/// The longest delay of the last `HYSTERESIS`, as a sliding-window maximum. Each element is a delay
-/// and the moment at which it expires. It is shorter than the element before it, and expires later.
+/// The longest delay of the last `HYSTERESIS`, as a sliding-window maximum. Each delay is shorter
+/// than the delay before it, and expires later.
 ///
 /// Each delay expires separately, because budgets differ. The short delays that shed impatient
 /// callers must neither replace nor prolong a long delay that sheds patient callers.
 #[derive(Debug, Default)]
-struct RecentDelays(VecDeque<(Duration, Instant)>);
+struct RecentDelays {
+    delays: VecDeque<Delay>,
+}
+
+#[derive(Debug)]
+struct Delay {
+    length: Duration,
+    expires: Instant,
+}
 
 /// The latency of a proposal, and the bytes that were applied meanwhile.
 #[derive(Clone, Copy, Debug)]
@@ -143,7 +152,8 @@ impl LoadShedder {
         if queue.leader != Some(leader) {
             queue.begin_epoch(leader);
         }
-        // A sample that is older than its own latency is dropped once the queue has drained.
+        // A sample is stale when its age exceeds its latency. It is dropped once the queue has
+        // drained and no congestion is remembered.
         let is_sample_stale = queue.last.is_some_and(|last| begun > last.taken + last.latency);
         if is_sample_stale && queue.waiting == 0 && !is_congested {
             queue.last = None;
@@ -152,7 +162,8 @@ impl LoadShedder {
 
         let (mut commands, mut bytes) = (0, 0);
         for size in sizes {
-            if queue.is_too_long(budget) && !queue.is_one_batch_with(size, budget) {
+            let is_too_long = queue.judge_length(budget);
+            if is_too_long && !queue.is_one_batch_with(size, budget) {
                 break;
             }
             queue.waiting += size;
@@ -212,14 +223,30 @@ impl ProposalQueue {
         }
     }
 
-    /// Adapts a sample of an earlier leader for the present one. Its bytes are never raised above
-    /// the measured capacity: that would flood a narrow link, and depose the new leader too.
+    /// Adapts a sample of an earlier leader for the present one. Its bytes are raised to
+    /// `INHERITED_BYTES_MIN`, but not beyond the measured capacity: that would flood a narrow link,
+    /// and depose the new leader too.
     fn inherited(&self, sample: LatencySample) -> LatencySample {
         let bytes_min = match self.capacity_bytes {
             Some(capacity) => capacity.min(INHERITED_BYTES_MIN),
             None => INHERITED_BYTES_MIN,
         };
         LatencySample { bytes: sample.bytes.max(bytes_min), ..sample }
+    }
+
+    /// Counts the applied `bytes` of a permit of this epoch. `applied_before` is the value of
+    /// `applied` at the permit's admission.
+    fn record_applied(&mut self, bytes: u64, applied_before: u64, is_late: bool) {
+        self.applied += bytes;
+        self.has_succeeded = true;
+        if is_late {
+            self.capacity_bytes = Some(self.applied - applied_before);
+        } else {
+            self.capacity_bytes = None;
+            // Only timely answers grow the batch. If it grew until the next timeout, it would fill
+            // a narrow link with entries whose callers have given up.
+            self.batch_bytes = (self.batch_bytes + bytes).min(BATCH_BYTES);
+        }
     }
 
     fn is_congested(&self) -> bool {
@@ -232,14 +259,15 @@ impl ProposalQueue {
         self.waiting + bytes <= self.batch_bytes && !is_standing(self.apply_lag.longest(), budget)
     }
 
-    /// Whether the queue is too long for this budget. An empty queue never is, so there are always
-    /// new samples. If the last sample shows overload, this also records it in `congestion`.
-    fn is_too_long(&mut self, budget: Duration) -> bool {
+    /// Returns whether the queue is too long for this budget. An empty queue never is, so there are
+    /// always new samples. If the last sample shows overload, this records it in `congestion`.
+    fn judge_length(&mut self, budget: Duration) -> bool {
         let Some(LatencySample { latency, bytes, taken }) = self.last else { return false };
         // At the sample's rate, the expected wait is `latency * waiting / bytes`. It may take two
         // thirds of the budget. Both sides of that comparison are multiplied by `3 * bytes`.
-        let needed = latency.as_micros() * u128::from(self.waiting);
-        if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
+        let scaled_wait = 3 * (latency.as_micros() * u128::from(self.waiting));
+        let scaled_limit = 2 * budget.as_micros() * u128::from(bytes);
+        if scaled_wait <= scaled_limit {
             return false;
         }
 
@@ -247,7 +275,8 @@ impl ProposalQueue {
         // low merely because callers have sent little.
         let shows_capacity =
             is_standing(self.congestion.longest().max(self.apply_lag.longest()), budget);
-        // 95% is enough, because equal timeouts leave slightly different budgets at admission.
+        // 95% of the budget counts as a timeout, because callers with equal timeouts have slightly
+        // different budgets left at admission.
         let would_time_out = latency >= budget / 20 * 19;
         if (shows_capacity || would_time_out) && is_standing(latency, budget) {
             self.congestion.record(latency, taken);
@@ -261,21 +290,21 @@ fn is_standing(delay: Duration, budget: Duration) -> bool {
 }
 
 impl RecentDelays {
-    fn record(&mut self, delay: Duration, seen: Instant) {
-        while self.0.back().is_some_and(|&(shortest, _)| shortest <= delay) {
-            self.0.pop_back();
+    fn record(&mut self, length: Duration, seen: Instant) {
+        while self.delays.back().is_some_and(|shortest| shortest.length <= length) {
+            self.delays.pop_back();
         }
-        self.0.push_back((delay, seen + HYSTERESIS));
+        self.delays.push_back(Delay { length, expires: seen + HYSTERESIS });
     }
 
     fn expire(&mut self, now: Instant) {
-        while self.0.front().is_some_and(|&(_, expires)| now > expires) {
-            self.0.pop_front();
+        while self.delays.front().is_some_and(|oldest| now > oldest.expires) {
+            self.delays.pop_front();
         }
     }
 
     fn longest(&self) -> Duration {
-        self.0.front().map_or(Duration::ZERO, |&(delay, _)| delay)
+        self.delays.front().map_or(Duration::ZERO, |delay| delay.length)
     }
 }
 
@@ -285,9 +314,9 @@ impl Permit<'_> {
         self.commands
     }
 
-    /// Notes that the proposals have looked for a leader since `begin`. A long search marks them as
-    /// coming from an outage. A short search does not, because overload may cause one election
-    /// after the other, and must still be noticed.
+    /// Notes that the proposals have looked for a leader since `begin`. If that delay is standing,
+    /// they count as coming from an outage. A shorter search does not count, because overload may
+    /// cause one election after the other, and must still be noticed.
     pub(crate) fn waiting_since(mut self, begin: Instant) -> Self {
         self.is_from_outage = is_standing(self.begun.saturating_duration_since(begin), self.budget);
         self
@@ -300,29 +329,21 @@ impl Permit<'_> {
         let is_current = queue.epoch == self.epoch;
         // A proposal to an earlier leader may have been slow because of an outage. So it counts
         // only to confirm known congestion, and only until a proposal to the new leader succeeds.
-        if !is_current && (queue.has_succeeded || !queue.is_congested()) {
+        let confirms_congestion = queue.is_congested() && !queue.has_succeeded;
+        if !is_current && !confirms_congestion {
             return;
         }
 
         let has_applied = is_current && applied_bytes > 0;
         if has_applied {
-            queue.applied += applied_bytes;
-            queue.has_succeeded = true;
             let is_late = latency > self.budget / 2;
-            if is_late {
-                queue.capacity_bytes = Some(queue.applied - self.applied_before);
-            } else {
-                queue.capacity_bytes = None;
-                // Only timely answers grow the batch. If it grew until the next timeout, it would
-                // fill a narrow link with entries whose callers have given up.
-                queue.batch_bytes = (queue.batch_bytes + applied_bytes).min(BATCH_BYTES);
-            }
+            queue.record_applied(applied_bytes, self.applied_before, is_late);
         }
 
-        // A timeout shows that the queue is at least that slow, with two exceptions. Proposals that
-        // have waited through an outage arrive all at once, and with little time left. And the
-        // timeout of an impatient caller, far below the last sample's latency, adds no knowledge.
+        // A timeout shows that the queue is at least that slow, with two exceptions. First,
+        // proposals that have waited through an outage arrive all at once, with little time left.
         let is_outage_to_blame = self.is_from_outage && !queue.is_congested();
+        // Second, an impatient caller may give up so early that the last sample says more.
         let is_far_below_sample = queue.last.is_some_and(|last| latency <= last.latency / 2);
         let shows_slowness = timeouts > 0 && !is_outage_to_blame && !is_far_below_sample;
         if shows_slowness && is_current {

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use crate::common::queue::{ByteSize, QueueError};
 
 /// The capacity, in items, to which an empty share is shrunk.
-const ROOM_KEPT: usize = 64;
+const EMPTY_SHARE_CAPACITY: usize = 64;
 
 /// While there are more shares than this, a share is dropped when it becomes empty.
 const SHARES_KEPT: usize = 64;
@@ -23,7 +23,7 @@ const SHARES_KEPT: usize = 64;
 /// The most buffers of dropped shares that are kept for new shares.
 const BUFFERS_KEPT: usize = 256;
 /// The largest capacity, in items, of a buffer that is kept.
-const BUFFER_ROOM: usize = 4;
+const KEPT_BUFFER_CAPACITY_MAX: usize = 4;
 
 /// An item that belongs to a group.
 pub(crate) trait HasGroup: ByteSize {
@@ -119,8 +119,8 @@ impl<T: HasGroup> FairSender<T> {
         }
         let new = || GroupQueue { items: buffers.pop().unwrap_or_default(), bytes: 0 };
         let share = shares.entry(group).or_insert_with(new);
-        let is_too_much = !share.items.is_empty() && share.bytes + bytes > self.bytes_max;
-        if is_too_much || share.items.len() >= self.items_max {
+        let exceeds_bytes = !share.items.is_empty() && share.bytes + bytes > self.bytes_max;
+        if exceeds_bytes || share.items.len() >= self.items_max {
             return Err(QueueError::Full(item));
         }
         if share.items.is_empty() {
@@ -178,20 +178,20 @@ impl<T: HasGroup> Receiver<T> {
         let FairQueueState { shares, active, buffers, .. } = &mut *state;
         let position = active.iter().position(|group| may_send(*group))?;
         let group = active.remove(position)?;
-        let has_many = shares.len() > SHARES_KEPT;
+        let has_many_shares = shares.len() > SHARES_KEPT;
         let share = shares.get_mut(&group)?;
         let item = share.items.pop_front()?;
         share.bytes -= item.size_bytes();
 
         if !share.items.is_empty() {
             active.push_back(group);
-        } else if has_many {
+        } else if has_many_shares {
             let buffer = shares.remove(&group)?.items;
-            if buffer.capacity() <= BUFFER_ROOM && buffers.len() < BUFFERS_KEPT {
+            if buffer.capacity() <= KEPT_BUFFER_CAPACITY_MAX && buffers.len() < BUFFERS_KEPT {
                 buffers.push(buffer);
             }
         } else {
-            share.items.shrink_to(ROOM_KEPT);
+            share.items.shrink_to(EMPTY_SHARE_CAPACITY);
         }
         Some(item)
     }

@@ -12,9 +12,14 @@ pub(super) struct SharedMembers {
 }
 
 impl SharedMembers {
-    /// Sets the members of a group, or removes the group if `new` is `None`. `own` is the id of
-    /// this node. Returns whether anything has changed.
-    pub(super) fn set(&mut self, own: NodeId, group: GroupId, new: Option<&Membership>) -> bool {
+    /// Sets the members of a group, or removes the group if `new` is `None`. Returns whether
+    /// anything has changed.
+    pub(super) fn set(
+        &mut self,
+        this_node: NodeId,
+        group: GroupId,
+        new: Option<&Membership>,
+    ) -> bool {
         if self.groups.get(&group) == new {
             return false;
         }
@@ -22,21 +27,21 @@ impl SharedMembers {
 
         // A group counts only while this node is a member of it.
         if let Some(old) = &old
-            && old.contains(own)
+            && old.contains(this_node)
         {
             for id in old.nodes() {
                 self.shared_groups.entry(id).and_modify(|count| *count -= 1);
             }
         }
         if let Some(new) = new
-            && new.contains(own)
+            && new.contains(this_node)
         {
             for id in new.nodes() {
                 *self.shared_groups.entry(id).or_default() += 1;
             }
         }
 
-        self.shared_groups.retain(|&id, count| *count > 0 && id != own);
+        self.shared_groups.retain(|&id, count| *count > 0 && id != this_node);
         if let Some(new) = new {
             self.groups.insert(group, new.clone());
         }

@@ -60,8 +60,8 @@ impl Probes {
 }
 
 impl LinkState {
-    /// The probe for the next frame of urgent messages: a report if one is due, or else a request.
-    /// Every probe also tells whether this link is stalled.
+    /// The probe for the next frame of urgent messages: a report if one is due, or else a request,
+    /// or else only the news that this link is stalled. A report and a request carry that news too.
     pub(super) fn next_probe(&self) -> Option<Probe> {
         if !self.probes.is_used.load(Ordering::Relaxed) {
             return None;
@@ -117,7 +117,8 @@ impl Links {
 
     /// Handles a probe from `peer`.
     pub(crate) fn on_probe(&self, peer: NodeId, probe: &Probe) {
-        // A report goes to its groups. Each group that this node leads then probes its voters.
+        // A report goes to its groups. Each group that this node leads then requests padding from
+        // its voters.
         for &group in probe.unreached_groups.iter().take(GROUPS_MAX) {
             self.groups.notify(GroupId(group), Notice::Unreached(probe.bytes));
         }
