@@ -95,30 +95,37 @@ impl Census {
 
     /// The number of different players if each name is made by joining these columns.
     pub(crate) fn players(&self, parts: &[usize]) -> usize {
-        let name = |row: usize| {
-            let cells = parts.iter().filter_map(|at| self.cells.get(*at)?.get(row));
-            let (mut hash, mut bytes) = (0_u64, 0);
-            for cell in cells.filter(|it| *it & LENGTH > 0) {
-                if bytes > 0 {
-                    hash = extend_hash(hash, b' ');
-                    bytes += 1;
-                }
-                // Append the whole cell: multiply by `BASE` once for each of its bytes.
-                let shift = BASE.wrapping_pow((cell & LENGTH) as u32);
-                hash = hash.wrapping_mul(shift).wrapping_add(cell & !LENGTH);
-                bytes += cell & LENGTH;
-            }
-            // An empty or overlong name is refused, and so gives no player.
-            (1..=NAME_BYTES_MAX as u64).contains(&bytes).then_some(hash)
-        };
-        let mut names: Vec<_> = (0..self.rows).filter_map(name).collect();
+        let mut names: Vec<_> =
+            (0..self.rows).filter_map(|row| self.hash_of_name(row, parts)).collect();
         names.sort_unstable();
         names.dedup();
         names.len()
     }
 
-    /// Ways to tell more rows apart than `parts` does: its two best extensions by one column, and
-    /// the best extension of the first of those, if that still leaves rows with one name.
+    /// The hash of the name that joins these columns in `row`. `None` if the name is empty or too
+    /// long, since an import refuses such a row.
+    fn hash_of_name(&self, row: usize, parts: &[usize]) -> Option<u64> {
+        let cells = parts.iter().filter_map(|at| self.cells.get(*at)?.get(row));
+        let (mut hash, mut bytes) = (0_u64, 0);
+        for cell in cells {
+            let (cell_hash, cell_bytes) = (cell & !LENGTH, cell & LENGTH);
+            if cell_bytes == 0 {
+                continue;
+            }
+            if bytes > 0 {
+                hash = extend_hash(hash, b' ');
+                bytes += 1;
+            }
+            // Append the whole cell: multiply by `BASE` once for each of its bytes.
+            let shift = BASE.wrapping_pow(cell_bytes as u32);
+            hash = hash.wrapping_mul(shift).wrapping_add(cell_hash);
+            bytes += cell_bytes;
+        }
+        if (1..=NAME_BYTES_MAX as u64).contains(&bytes) { Some(hash) } else { None }
+    }
+
+    /// Up to three ways to tell more rows apart than `parts` does. Two of them add one column. The
+    /// third adds a second column to the best way, if that way still leaves rows with one name.
     pub(crate) fn completions(&self, columns: &Columns, parts: &[usize]) -> Vec<Vec<usize>> {
         let mut best = self.extensions(columns, parts);
         if let Some(first) = best.first() {
@@ -216,7 +223,8 @@ impl Census {
         let mut questions = Vec::new();
 
         // On the web page, the user can only pick one of the offers, so one offer must be a join.
-        // It joins the two consecutive candidates whose less varied column has the most values.
+        // It joins two consecutive candidates. A pair is rated by its column with fewer different
+        // values, and the highest rating wins. With a single candidate, there is no pair to rate.
         let least_variety = |pair: &[usize]| pair.iter().map(|at| self.players(&[*at])).min();
         if let Some(pair) = players.windows(2).min_by_key(|pair| Reverse(least_variety(pair))) {
             let mut answers: Vec<_> = players.chunks(1).chain([pair]).map(Vec::from).collect();

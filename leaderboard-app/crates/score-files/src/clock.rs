@@ -60,6 +60,7 @@ impl<'a> ClockTime<'a> {
 
     /// Whether four parts can be days, hours, minutes and seconds, as in `1:00:36:02`.
     pub(crate) fn may_have_days(self) -> bool {
+        // `first` has two digits here, so it compares as a text just as it would as a number.
         self.hours.is_some() && !self.is_dotted && self.first < "24" && is_sexagesimal(self.last)
     }
 

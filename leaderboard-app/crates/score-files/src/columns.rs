@@ -5,6 +5,9 @@
 //! `Total`. The other columns that could be meant are the *rivals* of the guess. A later pass over
 //! all rows rules them out, or asks the user. *Namesakes* are different people with one name.
 //!
+//! `WEAK` and `WEAK_SCORES` are the indexes of the first weak groups of the two lists. The groups
+//! of `PLAYER` from `IDS` on name columns of ids.
+//!
 //! Columns are counted from 0. `plain` always holds their names in normalised form: only letters
 //! and digits, in lower case. A `part` is `OF_PLAYER` or `OF_SCORE`.
 
@@ -168,7 +171,7 @@ impl Columns {
         let [Some(for_player), Some(for_score)] = chosen.find(names, &plain, names.len()) else {
             return Err(ColumnError::NotFound);
         };
-        let Found { columns: players, group } = for_player;
+        let Found { columns: players, group: player_group } = for_player;
         let Found { columns: scores, group: score_group } = for_score;
         let mut columns = Self::with_names(names.to_vec(), chosen.quoting);
         let (player, score) = (players[0], scores[0]);
@@ -187,12 +190,12 @@ impl Columns {
         columns.player = player;
         columns.score = score;
         columns.player_rest = players[1..].to_vec();
-        let may_have_namesakes = chosen.player.is_none() && group < IDS;
+        let may_have_namesakes = chosen.player.is_none() && player_group < IDS;
         columns.find_companions(&plain, may_have_namesakes);
 
         // A weak name has all other columns as its rivals, except ranks, dates, ids and the like.
         let others = || (0..plain.len()).filter(|at| *at != score && !players.contains(at));
-        let is_weak = [group >= WEAK, score_group >= WEAK_SCORES];
+        let is_weak = [player_group >= WEAK, score_group >= WEAK_SCORES];
         let is_rival = |at: &usize| {
             let name = &*plain[*at];
             let is_id = PLAYER[IDS..].iter().any(|ids| ids.contains(&name));
@@ -215,28 +218,35 @@ impl Columns {
         options: &'a Options,
         width: usize,
     ) -> Result<[Vec<usize>; 2], &'a str> {
-        let settle =
-            |found: Option<Found>, wanted: Option<&'a str>, first_weak_group| match (found, wanted)
-            {
-                (Some(chosen), Some(_)) => Ok(chosen.columns),
-                (Some(Found { columns, group }), None) => {
-                    let is_clear = columns.len() == 1 && group < first_weak_group;
-                    Ok(if is_clear { columns } else { Vec::new() })
-                }
-                (None, Some(missing)) => {
-                    // Without a header, no name can be wrong, but a number can.
-                    let is_wrong = !self.names.is_empty() || missing.starts_with(char::is_numeric);
-                    if is_wrong { Err(missing) } else { Ok(Vec::new()) }
-                }
-                (None, None) => Ok(Vec::new()),
-            };
         let plain = normalize_names(&self.names);
         let [player, score] =
             ColumnSelection::from_options(options).find(&self.names, &plain, width);
         Ok([
-            settle(player, options.player_column.as_deref(), WEAK)?,
-            settle(score, options.score_column.as_deref(), WEAK_SCORES)?,
+            self.settle(player, options.player_column.as_deref(), WEAK)?,
+            self.settle(score, options.score_column.as_deref(), WEAK_SCORES)?,
         ])
+    }
+
+    /// One list of `named`, for the player or for the score. `option` is the user's choice.
+    fn settle<'a>(
+        &self,
+        found: Option<Found>,
+        option: Option<&'a str>,
+        first_weak_group: usize,
+    ) -> Result<Vec<usize>, &'a str> {
+        match (found, option) {
+            (Some(chosen), Some(_)) => Ok(chosen.columns),
+            (Some(Found { columns, group }), None) => {
+                let is_clear = columns.len() == 1 && group < first_weak_group;
+                Ok(if is_clear { columns } else { Vec::new() })
+            }
+            (None, Some(missing)) => {
+                // Without a header, no name can be wrong, but a number can.
+                let is_wrong = !self.names.is_empty() || missing.starts_with(char::is_numeric);
+                if is_wrong { Err(missing) } else { Ok(Vec::new()) }
+            }
+            (None, None) => Ok(Vec::new()),
+        }
     }
 
     /// Finds the column with metadata, and those that could tell namesakes apart: `id` and
@@ -255,14 +265,15 @@ impl Columns {
     /// Whether the name of a column is one word that ends in the name of the player's column, as
     /// `Vorname` does beside `Name`, and `Prénom` beside `Nom`.
     pub(crate) fn is_name_part(&self, at: usize) -> bool {
-        let (name, own) = (&self.names[at], &self.names[self.player]);
-        name.chars().skip(1).all(char::is_lowercase) && name.ends_with(&own.to_lowercase())
+        let (name, player_name) = (&self.names[at], &self.names[self.player]);
+        name.chars().skip(1).all(char::is_lowercase) && name.ends_with(&player_name.to_lowercase())
     }
 
-    /// Adds the columns on both sides of the player's to `neighbours`, since a table has the rest
-    /// of a name next to it. The heading `player` needs none: our exports have whole names below
-    /// it.
+    /// Adds the columns on both sides of the player's to `neighbours`, since they may have the rest
+    /// of a name. Nothing is added if the table has ids, or if the player's heading is `player`, as
+    /// in our exports, which have whole names.
     pub(crate) fn add_adjacent_neighbours(&mut self) {
+        // To the left of column 0, the index wraps around, and so is out of range.
         for at in [self.player + 1, self.player.wrapping_sub(1)] {
             let is_free =
                 at < self.names.len() && at != self.score && !self.neighbours.contains(&at);
@@ -316,12 +327,13 @@ impl Columns {
     pub(crate) fn joined_name(&self, columns: &[usize]) -> String {
         let plain = normalize_names(&self.names);
         let usable = |at: &usize| {
-            let (name, own) = (self.names.get(*at)?, &plain[*at]);
-            let is_unique = !own.is_empty() && plain.iter().filter(|it| *it == own).count() == 1;
+            let (name, normalised) = (self.names.get(*at)?, &plain[*at]);
+            let is_unique =
+                !normalised.is_empty() && plain.iter().filter(|it| *it == normalised).count() == 1;
             let may_be_year = name.len() == 4;
             let is_number = !may_be_year && name.parse::<usize>().is_ok();
             let splits = columns.len() > 1 && name.contains('+');
-            (is_unique && !is_number && !splits).then_some(&**name)
+            if is_unique && !is_number && !splits { Some(name.as_str()) } else { None }
         };
         let names = columns.iter().map(usable).collect::<Option<Vec<_>>>().map(|it| it.join("+"));
         let is_quoted_unchanged = |text: &str| quoted(text) == format!("\"{text}\"");
@@ -359,7 +371,7 @@ impl Columns {
     /// must have no numbers, and either this table's heading of the player, or any known heading
     /// after a blank line (`is_after_gap`).
     pub(crate) fn is_other_header(&self, record: &Record, is_after_gap: bool) -> bool {
-        // The first test is only a shortcut: nearly all rows have a number as their score.
+        // The score is tested first for speed: it is a number in nearly all rows.
         if record.has_number(self.score) || record.has_numbers() {
             return false;
         }
@@ -379,13 +391,16 @@ impl Columns {
     /// which is optional because earlier rows lack it. `None` if `columns_max` leaves no room for
     /// it.
     fn adopt(&mut self, name: &String, columns_max: usize) -> Option<usize> {
-        let known = self.names.iter().take(columns_max).position(|it| it == name);
-        if known.is_none() && self.names.len() < columns_max {
-            self.optional.insert(self.names.len());
-            self.names.push(name.clone());
-            return Some(self.names.len() - 1);
+        if let Some(known) = self.names.iter().take(columns_max).position(|it| it == name) {
+            return Some(known);
         }
-        known
+        let at = self.names.len();
+        if at >= columns_max {
+            return None;
+        }
+        self.optional.insert(at);
+        self.names.push(name.clone());
+        Some(at)
     }
 
     fn adopt_rival(&mut self, part: usize, name: &String, columns_max: usize) {
@@ -419,7 +434,8 @@ impl Columns {
                 continue;
             }
             if self.is_weak[part] {
-                self.adopt_rival(part, &later.names[other], usize::MAX);
+                let no_limit = usize::MAX;
+                self.adopt_rival(part, &later.names[other], no_limit);
                 self.is_tied[part] = true;
                 return true;
             }

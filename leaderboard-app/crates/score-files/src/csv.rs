@@ -81,7 +81,8 @@ pub(crate) fn next_record<R: Read>(
         return Ok(None);
     }
 
-    // The short way, for a line without quotes. One cell too many lets `to_record` see the excess.
+    // The fast path, for a line without quotes. It takes one cell more than is allowed, so that
+    // `to_record` can refuse a line with too many.
     if let Some(whole) = text.take_line_without(b'"') {
         let cell = |text: &str| Cell { text: trim_bare(text).to_owned(), ..Cell::default() };
         let cells = whole.split(char::from(separator)).map(cell).take(COLUMNS_MAX + 1).collect();
@@ -90,7 +91,7 @@ pub(crate) fn next_record<R: Read>(
     record_byte_by_byte(text, separator, line)
 }
 
-/// Reads the record that begins in `line`. Unlike the short way above, this understands quotes.
+/// Reads the record that begins in `line`. Unlike the fast path above, this understands quotes.
 fn record_byte_by_byte<R: Read>(
     text: &mut TextReader<R>,
     separator: u8,
@@ -141,12 +142,12 @@ fn record_byte_by_byte<R: Read>(
             end => {
                 // Split before decoding: in a bad file, the closing quote may be in the middle of a
                 // character, where a string could not be cut.
-                let after = if is_quoted { bytes.split_off(closed_at) } else { Vec::new() };
+                let after_quote = if is_quoted { bytes.split_off(closed_at) } else { Vec::new() };
                 let cell = decode_utf8(line, std::mem::take(&mut bytes))?;
-                let after = decode_utf8(line, after)?;
+                let after_quote = decode_utf8(line, after_quote)?;
                 // Spaces at the ends of a cell are kept only within its quotes.
                 let cell = match is_quoted {
-                    true => cell + after.trim_end(),
+                    true => cell + after_quote.trim_end(),
                     false => trim_bare(&cell).to_owned(),
                 };
                 let kind = if is_quoted { CellKind::Quoted } else { CellKind::Text };

@@ -41,7 +41,7 @@ pub(crate) struct Header {
     pub is_guess: bool,
     /// The number of columns.
     pub width: usize,
-    /// `Some` if the table is such a list.
+    /// `Some` if the table is a list of refused rows.
     pub refused_list: Option<RefusedList>,
 }
 
@@ -62,6 +62,7 @@ impl Header {
         let selection = ColumnSelection::from_options(options);
         // The first record in which several headings fit equally well, with its line.
         let mut first_tie = None;
+        // A record may be the header if it has several filled cells, more than any record above.
         let mut most_filled_above = 1;
         for record in records {
             let (line, width, names) = (record.line, record.cells.len(), record.texts());
@@ -69,18 +70,21 @@ impl Header {
             // A list of refused rows has fixed columns. The options may name those of the original
             // file, and are ignored.
             if let refused_list @ Some(_) = refused_list(&names) {
-                let mut columns = Columns::by_position(2, 3);
-                columns.metadata = Some(4);
+                // Their places in `BAD_ROWS_COLUMNS`.
+                let (player, score, metadata) = (2, 3, 4);
+                let mut columns = Columns::by_position(player, score);
+                columns.metadata = Some(metadata);
                 columns.names = names;
                 return Ok(Some(Self { columns, line, width, refused_list, is_guess: false }));
             }
 
+            // Whether the user has chosen both columns by their numbers.
             let is_by_number = options.player_column.is_some()
                 && options.score_column.is_some()
                 && chosen(options).all(|it| column_by_number(record, it).is_some());
             let may_be_header = record.filled() > most_filled_above;
             match Columns::from_names(&column_names(record, options, may_be_header), &selection) {
-                // A title has nothing in the columns with these numbers.
+                // A record that is empty in a column chosen by number is a title. Skip it.
                 Ok(it)
                     if is_by_number
                         && (names[it.player].is_empty() || names[it.score].is_empty()) => {}
@@ -161,8 +165,8 @@ impl Header {
         columns.rivals = [players, scores];
         columns.player_rest = player.iter().skip(1).copied().collect();
 
-        // A record of just two unknown words may be a player without a score. It is treated as a
-        // row, so that it shows up among the refused rows.
+        // A record of just two unknown words may be a player without a score. Unless the user has
+        // chosen a column, it is treated as a row, so that it shows up among the refused rows.
         let is_header = heading.is_some()
             && (first.filled() > 2
                 || chosen(options).next().is_some()
@@ -171,6 +175,7 @@ impl Header {
             columns.names.clear();
         }
         let may_have_namesakes = options.player_column.is_none();
+        // Finds the metadata, and the columns that could tell apart people with the same name.
         columns.find_companions(&normalize_names(&columns.names), may_have_namesakes);
         Ok(Some(Self {
             columns,
@@ -200,6 +205,7 @@ impl Header {
         }
 
         // A merged heading is in the first of its columns, and leaves the others without one.
+        // A single column without a heading does not count as a sign of merging.
         let is_spanned =
             |at: &usize| names[*at].is_empty() && mostly(rows, |it| it.has_number(*at));
         let mut rivals: Vec<_> = (score + 1..names.len()).take_while(is_spanned).collect();
@@ -220,8 +226,9 @@ impl Header {
     /// has a word above a column of numbers.
     pub(crate) fn check_end(&self, records: &[Record]) -> Result<(), RowError> {
         let rows = below_line(records, self.line);
-        for (at, row) in rows.iter().enumerate().take(DEPTH_MAX).rev() {
-            let (name, below) = (row.text(self.columns.player), &rows[at + 1..]);
+        // From the bottom up, so that the question names the last row that may be in the header.
+        for (index, row) in rows.iter().enumerate().take(DEPTH_MAX).rev() {
+            let (name, below) = (row.text(self.columns.player), &rows[index + 1..]);
             let heads_numbers = |at| {
                 row.has_word(at) && below.len() > 1 && below.iter().all(|it| it.has_number(at))
             };
@@ -248,7 +255,7 @@ fn below_line(records: &[Record], line: u64) -> &[Record] {
 
 /// The first candidates for the player and for the score that are two different columns.
 fn first_pair(players: &[usize], scores: &[usize]) -> Option<(usize, usize)> {
-    // Only one column can fail to have a partner, so two candidates for the player are enough.
+    // The first player fails only if its column is the only score. The second then fits.
     for player in players.iter().take(2) {
         if let Some(score) = scores.iter().find(|score| *score != player) {
             return Some((*player, *score));
@@ -269,6 +276,7 @@ fn candidates(
     let is_numeric = |at| mostly(rows, |row| row.has_number(at));
     let has_ranks = heading.is_some() && width > 2 && rows.len() > 1 && counts_rows(rows);
     let is_rank = |at| is_rank_or_id(name(at)) || at == 0 && has_ranks && is_numeric(at);
+    // The columns that are neither settled nor empty.
     let free = (0..width).filter(|at| {
         !player.contains(at)
             && !score.contains(at)
@@ -288,6 +296,7 @@ fn candidates(
         if score.is_empty() { free.clone().filter(may_be_score).collect() } else { score.to_vec() };
 
     let may_be_player = |at: &usize| {
+        // Numbers to the left of the first text may be ids, unless they may be scores or ranks.
         let is_before_text = first_text.is_some_and(|text| *at < text);
         let may_have_ids = is_before_text && scores.binary_search(at).is_err() && !is_rank(*at);
         !is_numeric(*at) || may_have_ids || may_name_players(name(*at))
@@ -352,8 +361,8 @@ pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> V
 /// `lower` has a player below a heading such as `Name`.
 fn ends_header(upper: &Record, lower: &Record, options: &Options) -> bool {
     let replaces = |at: &usize| !is_empty_or_repeats(lower.text(*at), upper.text(*at));
-    let names: Vec<_> = chosen(options).collect();
-    let is_chosen = |at: usize| names.contains(&upper.text(at));
+    let chosen_names: Vec<_> = chosen(options).collect();
+    let is_chosen = |at: usize| chosen_names.contains(&upper.text(at));
     let has_player = |at: usize| {
         may_name_players(upper.text(at))
             && !spans_next_column(upper, at)
@@ -374,7 +383,7 @@ fn is_empty_or_repeats(text: &str, heading: &str) -> bool {
 
 /// Whether a heading of `upper` spans columns of numbers that have their own headings in `lower`.
 fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
-    let mut columns = 0..lower.cells.len();
+    let width = lower.cells.len();
     let spans = |at: usize| {
         !upper.text(at).is_empty()
             && spans_next_column(upper, at)
@@ -385,10 +394,9 @@ fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
     // `lower` may have numbers, since rounds may be headed 1, 2, 3. Unlike a row of scores, it then
     // has nothing in the first column, and nothing above a column of words.
     let has_name = |at| !lower.text(at).is_empty() && below.iter().all(|row| row.has_word(at));
-    upper.filled() > 1
-        && !upper.has_numbers()
-        && columns.clone().any(spans)
-        && (!lower.has_numbers() || lower.text(0).is_empty() && !columns.any(has_name))
+    let is_row_of_scores =
+        || lower.has_numbers() && (!lower.text(0).is_empty() || (0..width).any(has_name));
+    upper.filled() > 1 && !upper.has_numbers() && (0..width).any(spans) && !is_row_of_scores()
 }
 
 /// Recognises the headings of a list of refused rows.
@@ -429,14 +437,14 @@ fn column_by_number(record: &Record, chosen: &str) -> Option<usize> {
 fn column_names(record: &Record, options: &Options, may_be_header: bool) -> Vec<String> {
     let mut names = record.texts();
     for chosen in chosen(options) {
-        let number = column_by_number(record, chosen);
+        let index = column_by_number(record, chosen);
         let is_year = may_be_header && chosen.len() == 4;
-        if number.is_some() || chosen.parse::<usize>().is_ok() && !is_year {
+        if index.is_some() || (chosen.parse::<usize>().is_ok() && !is_year) {
             let chosen = normalize_name(chosen);
             names.iter_mut().filter(|name| normalize_name(name) == chosen).for_each(String::clear);
         }
-        if let Some(number) = number {
-            chosen.clone_into(&mut names[number]);
+        if let Some(index) = index {
+            chosen.clone_into(&mut names[index]);
         }
     }
     names

@@ -52,7 +52,7 @@ pub(crate) struct Json {
     /// Whether any row so far has the key of the display names.
     has_name_key: bool,
     /// The line and the field names of the first value that lacked the player or the score.
-    unknown: Option<(u64, Vec<String>)>,
+    first_without_columns: Option<(u64, Vec<String>)>,
 }
 
 /// Whether a file that begins with `head` is JSON. An opening bracket is not enough, because a
@@ -66,7 +66,7 @@ pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
         return matches!(format, Format::Json | Format::Jsonl);
     }
 
-    // A tag does not begin with a quote, and the file does not end right after its bracket.
+    // It is JSON if the opening brackets are followed by a quote or by nothing, as no tag is.
     let mut inside = head;
     while let [b'[' | b'{', rest @ ..] = inside {
         inside = skip_comments(rest);
@@ -157,6 +157,61 @@ fn text_of(value: &str) -> String {
     }
 }
 
+/// Goes into a value that is no row, in order to search it for rows. `is_nested` says that it is a
+/// list or an object.
+///
+/// A plain value may be the score in `"ada": 41`, so its parent counts such scores. The parent also
+/// notes whether it has an *odd* member, which is neither a number nor a row.
+fn enter_other_value<R: Read>(
+    cursor: &mut JsonCursor,
+    text: &mut TextReader<R>,
+    key: Option<&str>,
+    is_nested: bool,
+) -> Result<(), RowError> {
+    if is_nested && let Some(parent) = cursor.parent() {
+        parent.is_odd = true;
+    }
+    let plain_value = cursor.enter(text, key)?;
+    if let Some(plain) = plain_value
+        && let Some(parent) = cursor.parent()
+    {
+        let plain = text_of(plain.trim());
+        parent.scores += u64::from(plain.is_empty() || is_number(&plain));
+        parent.is_odd |= !is_number(&plain);
+    }
+    Ok(())
+}
+
+/// The cells of a row in the order of the `first` row's fields, as the checks that compare rows
+/// need them. `first` notes which of its keys this row lacks.
+fn cells_in_order(first: &mut Columns, names: &[String], values: &[&str]) -> Vec<Cell> {
+    let cell = |value: &&str| Cell { text: text_of(value), ..Cell::default() };
+    // A first row such as `["ada", 41]` has no names, so the order is taken as it is.
+    if first.names == names || first.names.is_empty() {
+        return values.iter().map(cell).collect();
+    }
+    // The number of cells is limited, or else a first row with very many fields would make every
+    // short row after it expensive.
+    let fields: BTreeMap<_, _> = names.iter().zip(values).collect();
+    let of_first = first.names.iter().take(COLUMNS_MAX);
+    for (at, name) in of_first.clone().enumerate() {
+        if !fields.contains_key(name) {
+            first.optional.insert(at);
+        }
+    }
+    first.has_unlisted_keys |= names.len() > first.names.len();
+    of_first.map(|name| fields.get(name).copied().map_or_default(cell)).collect()
+}
+
+/// A value at the place of the rows.
+struct RawRow {
+    line: u64,
+    /// Its key, if it is a member of an object.
+    key: Option<String>,
+    /// Its JSON text.
+    value: String,
+}
+
 /// How much a value looks like a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Likeness {
@@ -185,7 +240,7 @@ impl Json {
             columns: None,
             name_column: None,
             has_name_key: false,
-            unknown: None,
+            first_without_columns: None,
         };
 
         // If the first line is a whole row, then the file has one row on each line.
@@ -316,20 +371,7 @@ impl Json {
                 continue;
             }
 
-            // Any other value is searched for rows. A plain value may be the score in `"ada": 41`,
-            // so the parent counts its scores. It also notes any *odd* member: one that is neither
-            // a number nor a row.
-            if is_nested && let Some(parent) = cursor.parent() {
-                parent.is_odd = true;
-            }
-            let plain_value = cursor.enter(text, key.as_deref())?;
-            if let Some(plain) = plain_value
-                && let Some(parent) = cursor.parent()
-            {
-                let plain = text_of(plain.trim());
-                parent.scores += u64::from(plain.is_empty() || is_number(&plain));
-                parent.is_odd |= !is_number(&plain);
-            }
+            enter_other_value(&mut cursor, text, key.as_deref(), is_nested)?;
         }
         match &options.list {
             Some(list) => {
@@ -358,16 +400,16 @@ impl Json {
         format!("JSON{place}{}", self.columns.as_ref().map_or_default(Columns::reading))
     }
 
-    /// The line, the key and the text of the next row.
     fn next_value<R: Read>(
         &mut self,
         text: &mut TextReader<R>,
-    ) -> Result<Option<(u64, Option<String>, String)>, RowError> {
+    ) -> Result<Option<RawRow>, RowError> {
         let Some(path) = &self.path else {
             while let Some((at, line)) = text.next_line()? {
                 if !skip_comments(line.as_bytes()).is_empty() {
                     // Some programs put commas between the lines.
-                    return Ok(Some((at, None, line.trim().trim_end_matches(',').to_owned())));
+                    let value = line.trim().trim_end_matches(',').to_owned();
+                    return Ok(Some(RawRow { line: at, key: None, value }));
                 }
             }
             return Ok(None);
@@ -377,7 +419,8 @@ impl Json {
                 Step::End => return Ok(None),
                 Step::Closed(_) => {}
                 Step::Value(key) if self.cursor.path() == path => {
-                    return Ok(Some((text.line_number(), key, take_value(text)?)));
+                    let line = text.line_number();
+                    return Ok(Some(RawRow { line, key, value: take_value(text)? }));
                 }
                 Step::Value(key) => drop(self.cursor.enter(text, key.as_deref())?),
             }
@@ -389,7 +432,7 @@ impl Json {
         text: &mut TextReader<R>,
         options: &Options,
     ) -> Result<Option<Cells>, RowError> {
-        let Some((line, key, value)) = self.next_value(text)? else {
+        let Some(RawRow { line, key, value }) = self.next_value(text)? else {
             self.check_columns_found(options)?;
             return Ok(None);
         };
@@ -401,13 +444,13 @@ impl Json {
             Err(error) => return whole().reject(&format!("it is not a JSON object: {error}")),
         };
         let Some(columns) = self.columns_of(line, &fields, options)? else {
-            self.unknown.get_or_insert((line, fields.names));
+            self.first_without_columns.get_or_insert((line, fields.names));
             return whole().reject("it lacks the player or the score");
         };
 
         let display_name = self.display_name(line, &value, &fields, &columns, options)?;
         let Fields { names, values, .. } = fields;
-        // Spaces around a name are kept in an export, and in the legacy reading of release 0.1.1.
+        // Spaces around a name are kept in our own exports, and when reading as release 0.1.1 did.
         let trims = !columns.are_of_export() && !options.is_legacy;
         let player = columns.join_player(trims, |at| text_of(values[at]));
         let score = text_of(values[columns.score]);
@@ -418,29 +461,12 @@ impl Json {
         let mark = if is_text { options.decimal_mark } else { Some(DecimalMark::Point) };
         let name = values[columns.player];
 
-        // The checks that compare rows need the cells of all rows in the order of the first row's
-        // fields. Without names, as for `["ada", 41]`, the order is taken as it is.
         let first = self.columns.get_or_insert_with(|| columns.clone());
         if first.names != names && !first.names.is_empty() {
             // This row may have an id, or another possible player or score, that the first lacks.
             first.adopt_companions(&columns, COLUMNS_MAX);
         }
-        let cell = |value: &&str| Cell { text: text_of(value), ..Cell::default() };
-        let cells = if first.names == names || first.names.is_empty() {
-            values.iter().map(cell).collect()
-        } else {
-            // The number of cells is limited, or else a first row with very many fields would make
-            // every short row after it expensive.
-            let fields: BTreeMap<_, _> = names.iter().zip(&values).collect();
-            let of_first = first.names.iter().take(COLUMNS_MAX);
-            for (at, name) in of_first.clone().enumerate() {
-                if !fields.contains_key(name) {
-                    first.optional.insert(at);
-                }
-            }
-            first.has_unlisted_keys |= names.len() > first.names.len();
-            of_first.map(|name| fields.get(name).copied().map_or_default(cell)).collect()
-        };
+        let cells = cells_in_order(first, &names, &values);
 
         if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
             let why = format!("the name is neither a text nor a number, but {}", quoted(name));
@@ -456,7 +482,7 @@ impl Json {
 
     /// At the end of the file, fails if no row had a column that is needed.
     fn check_columns_found(&self, options: &Options) -> Result<(), RowError> {
-        match (&self.columns, &self.unknown, &self.name_column) {
+        match (&self.columns, &self.first_without_columns, &self.name_column) {
             (None, Some((line, names)), _) => fatal_error(*line, list_names(names, options)),
             (Some(first), _, Some(column)) if !self.has_name_key => column.missing(1, &first.names),
             _ => Ok(()),
@@ -496,7 +522,7 @@ impl Json {
         options: &Options,
     ) -> Result<Option<Columns>, RowError> {
         // A list has no names to go by, so it must be a pair: `["ada", 41]` or `[41, "ada"]`. The
-        // first row sets the order for all.
+        // first row sets the order for all. `player` is 0 or 1, and the score is the other field.
         if *is_list && options.player_column.is_none() && options.score_column.is_none() {
             let is_name = |at: usize| values[at].starts_with('"');
             let player = match &self.columns {

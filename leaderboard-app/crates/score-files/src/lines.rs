@@ -38,12 +38,12 @@ impl Lines {
         let lines: Vec<&str> = filled_lines(&head).take(LOOK_AT).collect();
         let is_score_first = options.score_column.as_deref() == Some("1");
         let fits = |it: &Self| {
-            let names = lines.iter().filter(|line| !is_number(line));
-            let names: Vec<_> = names.filter_map(|line| it.split(line)).collect();
+            let with_text = lines.iter().filter(|line| !is_number(line));
+            let pairs: Vec<_> = with_text.filter_map(|line| it.split(line)).collect();
             // If a "name" is `Score`, the lines are the fields of one player, as in `Name: ada`,
             // `Score: 41` and `Level: 3`.
-            2 * names.len() > lines.len()
-                && !names.iter().any(|(name, _)| normalize_name(name) == "score")
+            2 * pairs.len() > lines.len()
+                && !pairs.iter().any(|(name, _)| normalize_name(name) == "score")
         };
         // A plain line has only two columns. Unless the score is first, the options may choose only
         // column 1 for the player and column 2 for the score.
@@ -136,7 +136,8 @@ impl Lines {
             && (name.ends_with([':', '=', ',', ';', '|'])
                 || name.ends_with(" -")
                 || score.starts_with(','));
-        (is_number(score) && !name.is_empty() && !is_other_separator).then_some((name, score))
+        let is_pair = is_number(score) && !name.is_empty() && !is_other_separator;
+        if is_pair { Some((name, score)) } else { None }
     }
 
     /// The option that chooses this way to read the lines, and the first player that it gives.

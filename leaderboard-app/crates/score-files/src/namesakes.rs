@@ -22,6 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::census::Census;
 use super::columns::{Columns, LISTED_MAX};
 use super::headings::is_rank;
+use super::record::Record;
 use super::{Cells, RowError, fatal_error, quoted};
 
 /// Maximum number of names that are compared.
@@ -76,8 +77,8 @@ impl NameTally {
 
     /// The line and the name of the first repeat, if nearly all names occur only once.
     pub(crate) fn rare_repeat(&self) -> Option<&(u64, String)> {
-        let is_rare =
-            self.repeats * ROWS_PER_REPEAT_MIN <= self.rows || (self.repeats == 1 && self.rows > 3);
+        let is_only_repeat = self.repeats == 1 && self.rows > 3;
+        let is_rare = self.repeats * ROWS_PER_REPEAT_MIN <= self.rows || is_only_repeat;
         if is_rare { self.examples.first() } else { None }
     }
 
@@ -172,15 +173,7 @@ impl Namesakes {
         }
 
         if self.tally.rows <= SAMPLE_ROWS {
-            let taken = [Some(columns.player), Some(columns.score), columns.metadata];
-            for (at, cell) in record.cells.iter().enumerate().take(SAMPLE_COLUMNS) {
-                match self.first_values.get(at) {
-                    Some(first) => {
-                        self.varies |= *first != hash(&cell.text) && !taken.contains(&Some(at));
-                    }
-                    None => self.first_values.push(hash(&cell.text)),
-                }
-            }
+            self.note_varying_columns(record, columns);
         }
 
         let id = columns.id.map_or("", |at| record.text(at));
@@ -190,6 +183,19 @@ impl Namesakes {
         let first_id = *self.ids.entry(hash(player)).or_insert(hash(id));
         if first_id != hash(id) || self.ids.len() > NAMES_MAX {
             self.id_conflict = Some(line);
+        }
+    }
+
+    /// Sets `varies` if a further column has another value here than in its first row.
+    fn note_varying_columns(&mut self, record: &Record, columns: &Columns) {
+        let taken = [Some(columns.player), Some(columns.score), columns.metadata];
+        for (at, cell) in record.cells.iter().enumerate().take(SAMPLE_COLUMNS) {
+            let value = hash(&cell.text);
+            match self.first_values.get(at) {
+                None => self.first_values.push(value),
+                Some(first) if *first != value && !taken.contains(&Some(at)) => self.varies = true,
+                Some(_) => {}
+            }
         }
     }
 
@@ -253,7 +259,8 @@ impl Namesakes {
                 return Some(vec![at, columns.player]);
             }
             // The neighbour may instead be the track in a log of games. There both players and
-            // tracks recur in many combinations, so the pairs far outnumber either.
+            // tracks recur in many combinations, so there are at least 1.5 times as many pairs as
+            // there are players or tracks.
             let is_log = 3 * seen.names.len().max(seen.values.len()) <= 2 * seen.pairs.len();
             if !is_log {
                 return Some(vec![columns.player, at]);

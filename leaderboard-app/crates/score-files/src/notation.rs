@@ -77,8 +77,8 @@ impl Notation {
                 }
                 Some(format!("{seconds}.{hundredths}"))
             }
-            // In a column that has times with colons, a gap such as `+4.25` counts seconds, even if
-            // `19.05` means `19:05` there.
+            // A gap such as `+4.25` counts seconds, even in a column that has times with colons and
+            // in which the plain number `19.05` means `19:05`.
             _ if is_gap => {
                 Self { numbers_are_clocks: false, ..*self }.usual_spelling(text, &cells.kind)
             }
@@ -93,10 +93,15 @@ impl Notation {
             cells.mark = Some(DecimalMark::Point);
         }
 
-        if self.adds_gaps
-            && let Ok(value) = number::billionths(split_plus(&cells.row.score).1, cells.mark)
-            && let Some(leader) = self.leader_of(value, is_gap)?
-        {
+        if self.adds_gaps { self.add_gap(cells, is_gap) } else { Ok(()) }
+    }
+
+    /// If the score is a gap, replaces it with the leader's score plus that gap.
+    fn add_gap(&mut self, cells: &mut Cells, has_plus: bool) -> Result<(), &'static str> {
+        let (_, text) = split_plus(&cells.row.score);
+        // An unreadable score is refused later.
+        let Ok(value) = number::billionths(text, cells.mark) else { return Ok(()) };
+        if let Some(leader) = self.leader_of(value, has_plus)? {
             cells.row.score = number::spell(leader + value, self.has_times);
             cells.mark = Some(DecimalMark::Point);
         }
@@ -139,6 +144,7 @@ impl Notation {
             // made of a typed `1:02` is 60 times as long, or is in a cell that shows no seconds.
             let is_real = |time| *kind != CellKind::HoursAndMinutes && time <= self.real_time_max;
             return Some(match self.times {
+                // The text itself shows that its last part is a fraction, as `1'23"45` does.
                 _ if !clock.is_ambiguous => clock.with_fraction_last(),
                 Some(Times::MinutesSecondsFraction) => clock.with_fraction_last(),
                 Some(Times::MinutesSeconds)

@@ -17,6 +17,10 @@ pub(crate) const ONE: i128 = 1_000_000_000;
 /// The number of decimal digits that a double keeps.
 const DOUBLE_DIGITS: usize = 15;
 
+/// The most digits of a score after it is multiplied by a scale. That holds any score in
+/// billionths, and leaves room in an `i128` for sums of them.
+const PRODUCT_DIGITS_MAX: usize = 25;
+
 /// The treatment of decimals beyond the scale.
 #[derive(Clone, Copy)]
 pub(crate) enum Rounding {
@@ -47,6 +51,11 @@ impl Scale {
     /// plain whole numbers.
     pub fn of_board(format: ScoreFormat, decimals: u8) -> Option<Self> {
         (decimals > 0 || format == ScoreFormat::Time).then_some(Self(decimals.min(9)))
+    }
+
+    /// The number of decimals that the scale keeps: 2 for a scale of 100, and 0 for a scale of 1.
+    pub(crate) const fn decimals(self) -> u8 {
+        self.0
     }
 
     pub(crate) const fn factor(self) -> i128 {
@@ -133,7 +142,7 @@ pub(crate) fn spell(value: i128, is_time: bool) -> String {
 
 /// Writes billionths with as many decimals as the scale keeps.
 pub(crate) fn spell_with_decimals(value: i128, scale: Scale) -> String {
-    let (sign, width) = (if value < 0 { "-" } else { "" }, usize::from(scale.0));
+    let (sign, width) = (if value < 0 { "-" } else { "" }, usize::from(scale.decimals()));
     format!("{sign}{}.{:0width$}", value.abs() / ONE, value.abs() % ONE * scale.factor() / ONE)
 }
 
@@ -145,7 +154,9 @@ pub(crate) fn has_decimals(text: &str, mark: Option<DecimalMark>) -> bool {
     }
     let text: String = text.chars().map(fold_to_ascii).collect();
     let (_, digits) = split_sign(text.trim());
-    split_at_decimal_mark(digits, mark, false).is_ok_and(|(_, fraction)| !fraction.is_empty())
+    let has_exponent = false;
+    split_at_decimal_mark(digits, mark, has_exponent)
+        .is_ok_and(|(_, fraction)| !fraction.is_empty())
 }
 
 /// The seconds of a time such as `1:23.456` or `1:02:03`, with a point before the fraction.
@@ -179,8 +190,7 @@ pub(crate) fn parse_scaled(
     i64::try_from(product).ok().and_then(Score::new).ok_or(TooLarge)
 }
 
-/// Parses a number or a time, and multiplies it by the scale. The product may have 25 digits. That
-/// holds any score in billionths, and leaves room in an `i128` for sums of them.
+/// Parses a number or a time, and multiplies it by the scale.
 fn multiply(
     text: &str,
     mark: Option<DecimalMark>,
@@ -189,7 +199,7 @@ fn multiply(
 ) -> Result<i128, NumberError> {
     // Most scores are plain integers.
     if let Some(plain) = text.parse::<i64>().ok().and_then(Score::new) {
-        return Ok(i128::from(plain.get()) * 10_i128.pow(scale.map_or(0, |it| it.0.into())));
+        return Ok(i128::from(plain.get()) * scale.map_or(1, Scale::factor));
     }
 
     let text: String = text.trim().chars().map(fold_to_ascii).collect();
@@ -216,7 +226,7 @@ fn multiply(
     }
 
     // `digits` has lost its decimal mark, which takes one power of ten for each decimal.
-    let exponent = exponent.unwrap_or(0) + scale.map_or(0, |scale| i32::from(scale.0));
+    let exponent = exponent.unwrap_or(0) + scale.map_or(0, |scale| i32::from(scale.decimals()));
     let zeros = exponent - i32::try_from(fraction.len()).map_err(|_| NotANumber)?;
     let number = shift(digits.trim_start_matches('0'), zeros, rounding)?;
     Ok(if is_negative { -number } else { number })
@@ -232,7 +242,7 @@ fn shift(digits: &str, exponent: i32, rounding: Rounding) -> Result<i128, Number
     let whole_digits = digits.len().checked_add_signed(exponent as isize);
     let is_below_a_tenth = whole_digits.is_none();
     let whole_digits = whole_digits.unwrap_or(0);
-    if whole_digits > 25 {
+    if whole_digits > PRODUCT_DIGITS_MAX {
         return Err(TooLarge);
     }
 
@@ -271,8 +281,7 @@ fn fold_to_ascii(character: char) -> char {
         '＋' => '+',
         '，' => ',',
         '．' => '.',
-        // Separators of thousands: in Switzerland, in Arabic and in code. Much of Europe has
-        // spaces.
+        // Separators of thousands: in Switzerland, in Arabic and in code.
         '’' | '\u{66c}' | '_' => '\'',
         character if character.is_whitespace() => ' ',
         character => character,
@@ -283,9 +292,9 @@ fn fold_to_ascii(character: char) -> char {
 /// which accountants write a negative number: `(12)` and `12-`.
 fn split_sign(text: &str) -> (bool, &str) {
     let in_brackets = text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
-    let after =
+    let before_minus =
         || text.strip_suffix('-').filter(|text| text.starts_with(|c: char| c.is_ascii_digit()));
-    if let Some(text) = in_brackets.or_else(|| text.strip_prefix('-')).or_else(after) {
+    if let Some(text) = in_brackets.or_else(|| text.strip_prefix('-')).or_else(before_minus) {
         return (true, text.trim());
     }
     (false, text.trim_prefix('+').trim_start())
@@ -332,8 +341,13 @@ fn split_at_decimal_mark(
         return Err(NotANumber);
     }
 
+    Ok((without_thousands_separators(whole)?, fraction))
+}
+
+/// The digits of the whole part of a number. Fails unless its separators form proper groups.
+fn without_thousands_separators(whole: &str) -> Result<String, NumberError> {
     let Some(separator) = whole.chars().find(|c| !c.is_ascii_digit()) else {
-        return Ok((whole.to_owned(), fraction));
+        return Ok(whole.to_owned());
     };
     if !matches!(separator, ',' | '.' | ' ' | '\'') {
         return Err(NotANumber);
@@ -348,7 +362,7 @@ fn split_at_decimal_mark(
     if !are_digits || !(1..=3).contains(&first) || last != 3 || !fit {
         return Err(NotANumber);
     }
-    Ok((groups.concat(), fraction))
+    Ok(groups.concat())
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ impl<'a> PassedOver<'a> {
         // Unless a known heading has settled the player, columns of ids are offered too.
         let is_guess = players.len() > 1 || !may_name_players(found.heading(columns.player));
         let is_offered = |at: &usize| {
+            // An earlier pass has ruled the column out, or it is a rival of the guess and has text.
             let was_candidate = options.ruled_out[OF_PLAYER].binary_search(at).is_ok()
                 || columns.rivals[OF_PLAYER].binary_search(at).is_ok() && found.has_text(*at);
             let may_be_score = scores.binary_search(at).is_ok()
@@ -84,7 +85,8 @@ impl<'a> PassedOver<'a> {
         })
     }
 
-    /// Whether a column has whole numbers that tell players apart, and are no ranks.
+    /// Whether a column has whole numbers that are no ranks, and may identify the players. Either
+    /// its heading is that of start numbers, or it tells all rows apart and the guess does not.
     fn may_have_ids(&self, at: usize) -> bool {
         let is_whole = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
         let differs_in_each_row = || self.census.players(&[at]) == self.census.rows();
@@ -131,5 +133,6 @@ fn unit_of_measure(text: &str) -> Option<&str> {
     let unit_start = text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c))?;
     let (number, unit) = text.split_at(unit_start);
     let has_parts = number.trim_end_matches(['.', ',', ':']).contains(['.', ',', ':']);
-    (is_number(number) && (has_parts || unit.trim() == "%")).then(|| unit.trim())
+    let unit = unit.trim();
+    if is_number(number) && (has_parts || unit == "%") { Some(unit) } else { None }
 }

@@ -33,8 +33,8 @@ pub(crate) struct ReadingPlan {
     /// The user's options, completed by what the file implies, such as the decimal mark and the
     /// scale.
     pub options: Options,
-    /// `None` if the plan needs another pass. The legacy reader, which reads each cell alone, has
-    /// none either.
+    /// `None` if the plan needs another pass. It is also `None` in the reader that imitates release
+    /// 0.1.1, which makes no such pass.
     pub notation: Option<Notation>,
     /// The lines that sum up others.
     pub totals: BTreeSet<u64>,
@@ -79,8 +79,8 @@ impl ReadingPlan {
                 return fatal_error(1, "the rows are from an import with another --scale: omit it");
             }
             options.scale = list.scale.or(options.scale);
-            // A list of refused rows is a small part of another file, so the sizes of its scores
-            // are no evidence, and a total in it need not match their sum.
+            // The file lists the rows that an earlier import has refused. They are a small part of
+            // another file, so their sizes are no evidence, and a total need not match their sum.
             findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }
@@ -88,15 +88,18 @@ impl ReadingPlan {
         // `stop` is the question of a row at which the pass could not go on.
         let stop = loop {
             match rows.next_row(&options) {
+                // The file itself marks the row as a total, so it is no evidence about players.
                 Ok(Some(cells)) if cells.is_total => {}
                 Ok(Some(cells)) => findings.observe(&cells, &rows, &options),
                 Ok(None) => break None,
+                // A refused row is missing from the sums with which totals are compared.
                 Err(RowError::Row(_)) => findings.totals.has_unreadable = true,
                 Err(stop @ RowError::Stop { .. }) => break Some(stop),
                 Err(error) => return Err(error),
             }
         };
 
+        // The choice is *open* if no heading has settled the player's or the score's column.
         let has_open_choice = rows.header().is_some_and(Header::has_open_choice);
         match (findings.conclude(&rows, options), stop) {
             // A stop is not lost: whoever reads the rows by this plan comes to it again.
@@ -126,7 +129,7 @@ struct Findings {
     census: Census,
     /// The line and the player of the first row with a score.
     first_row: Option<(u64, String)>,
-    /// The line and the player of the first plain line that may have more than two fields.
+    /// The line and the player of the first line like `ada: 41` that may have more than two fields.
     first_long_line: Option<(u64, String)>,
     /// The question about the first name that may include a score, in a table without headings.
     unclear_name: Option<RowError>,
@@ -165,25 +168,22 @@ impl Findings {
         {
             self.unclear_name = question_about_name(cells, columns, separator);
         }
-        let may_count =
-            (has_score || is_readable) && cells.no_name.is_none() && !cells.has_total_label;
+        // `no_name` is a date, an error or the like that a spreadsheet has put in the name's cell.
+        let has_name = cells.no_name.is_none();
+        let may_count = (has_score || is_readable) && has_name && !cells.has_total_label;
         if may_count && rows.has_choice_of_columns() {
             self.census.observe(&cells.record);
         }
-        if has_score && cells.no_name.is_none() && types::checked(&cells.row.player).is_ok() {
+        if has_score && has_name && types::checked(&cells.row.player).is_ok() {
             self.namesakes.observe(cells, columns);
         }
     }
 
-    /// The plan, or all questions that do not depend on the answer to another.
-    fn conclude<R>(
-        mut self,
-        rows: &Rows<R>,
-        mut options: Options,
-    ) -> Result<ReadingPlan, RowError> {
-        let (mut questions, mut notices) = (Vec::new(), Vec::new());
+    /// The notices about single rows that may have been misread.
+    fn notices_about_rows<R>(&self, rows: &Rows<R>, options: &Options) -> Vec<String> {
+        let mut notices = Vec::new();
         if let Some((line, player)) = &self.first_row {
-            notices.extend(rows.first_row_notice(*line, player, &options));
+            notices.extend(rows.first_row_notice(*line, player, options));
         }
         if let Some((line, player)) = &self.first_long_line {
             notices.push(format!(
@@ -192,9 +192,21 @@ impl Findings {
                 quoted(player)
             ));
         }
+        notices
+    }
+
+    /// The plan, or all questions that do not depend on the answer to another.
+    fn conclude<R>(
+        mut self,
+        rows: &Rows<R>,
+        mut options: Options,
+    ) -> Result<ReadingPlan, RowError> {
+        let mut questions = Vec::new();
+        let mut notices = self.notices_about_rows(rows, &options);
 
         if let Some(columns) = rows.columns() {
-            // The columns that can still have the player, and those that can still have the score.
+            // `left[OF_PLAYER]` has the columns that can still have the player, and
+            // `left[OF_SCORE]` those that can still have the score.
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
             // Columns are ruled out only once, so that a file takes a bounded number of passes.
             if !options.has_ruled_out() {
@@ -222,10 +234,11 @@ impl Findings {
                 notices.extend(passed_over.notice());
             }
 
+            // The user must choose if several columns are left for the player or for the score.
             let needs_rounding = |at| self.rivals.needs_rounding(at, &options);
-            let choice = self.census.question(columns, left.clone(), needs_rounding);
-            if !choice.is_empty() {
-                questions.push(RowError::Stop { line, why: choice });
+            let why = self.census.question(columns, left.clone(), needs_rounding);
+            if !why.is_empty() {
+                questions.push(RowError::Stop { line, why });
             }
 
             // Questions about names need the player's column, and those about scores need theirs.
@@ -261,7 +274,7 @@ impl Findings {
     ) -> Option<ReadingPlan> {
         let expects_fractions = options.round
             || options.expects_times
-            || options.scale.or(options.board_scale).is_some_and(|it| it.0 > 0);
+            || options.scale.or(options.board_scale).is_some_and(|scale| scale.decimals() > 0);
         // Whether `"12,500"` may be taken for 12500 without a question.
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
         let inferred_mark = answer_or_ask(questions, self.scores.missing_mark(expects_thousands))?;
@@ -272,8 +285,8 @@ impl Findings {
 
         let columns = rows.columns();
         let is_export = columns.is_some_and(Columns::are_of_export);
-        // If this program may have written the file, a row that merely looks like a total raises no
-        // question.
+        // Our exports are sorted by score, and may have a column of metadata. In a file that may be
+        // one, a row that merely looks like a total raises no question.
         let may_have_written = is_export && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
         let notation = answer_or_ask(questions, self.scores.notation(&options));
@@ -318,10 +331,12 @@ fn question_about_name(cells: &Cells, columns: &Columns, separator: Separator) -
 /// Where the choice of a column is open, adds the candidates that are not `left` to
 /// `options.ruled_out`.
 fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) {
-    for part in [OF_PLAYER, OF_SCORE].into_iter().filter(|part| columns.is_open[*part]) {
-        let gone =
-            columns.candidates(part).into_iter().filter(|at| left[part].binary_search(at).is_err());
-        options.ruled_out[part].extend(gone);
+    for part in [OF_PLAYER, OF_SCORE] {
+        if !columns.is_open[part] {
+            continue;
+        }
+        let is_gone = |at: &usize| left[part].binary_search(at).is_err();
+        options.ruled_out[part].extend(columns.candidates(part).into_iter().filter(is_gone));
     }
 }
 

@@ -68,6 +68,7 @@ impl<R: Read> Reader<R> {
         while !self.is_over {
             let next = match self.rows.next_row(&self.plan.options) {
                 Ok(Some(cells)) if self.is_total(&cells) => {
+                    // With `--totals skip`, a total is left out. Otherwise it is refused.
                     if self.plan.options.totals == Some(Inclusion::Skip) {
                         self.skipped_totals += 1;
                         if self.skipped_names.len() < NAMED_MAX {
@@ -83,7 +84,8 @@ impl<R: Read> Reader<R> {
                     {
                         let BadRow { line, player, .. } = &cells.row;
                         // A node takes both Unicode spellings of an accent for one name.
-                        names.add(*line, to_nfc(player).as_ref().map_or(player, |it| it.as_str()));
+                        let composed = to_nfc(player);
+                        names.add(*line, composed.as_ref().map_or(player, |it| it.as_str()));
                         census.observe(&cells.record);
                     }
                     Some(self.interpret(cells))
@@ -136,8 +138,8 @@ impl<R> Reader<R> {
     }
 
     fn is_total(&self, cells: &Cells) -> bool {
-        // Only the legacy reader has no notation. No earlier pass has found the totals for it, so
-        // it goes by a name such as `Total`.
+        // A plan lacks a notation only in the legacy reader, which imitates release 0.1.1 and makes
+        // no earlier pass. That reader knows a total only by a name such as `Total`.
         let is_skipped_by_name = self.plan.notation.is_none()
             && cells.has_total_label
             && self.plan.options.totals == Some(Inclusion::Skip);
@@ -150,15 +152,15 @@ impl<R> Reader<R> {
         let repeats_header = self
             .columns()
             .is_some_and(|it| it.names.get(it.score) == Some(&row.score) && !is_number(&row.score));
-        self.rows.has_choice_of_columns()
-            && !repeats_header
-            && no_name.is_none()
-            && types::checked(&row.player).is_ok()
+        let has_valid_name = || no_name.is_none() && types::checked(&row.player).is_ok();
+        self.rows.has_choice_of_columns() && !repeats_header && has_valid_name()
     }
 
-    /// The row that the cells of any format stand for.
+    /// Checks the score, the name and the metadata. `cells.row` has their texts in a `BadRow`,
+    /// although the row is refused only by a call of `reject`.
     fn interpret(&mut self, mut cells: Cells) -> Result<Row, RowError> {
         if let Some(notation) = &mut self.plan.notation {
+            // `respell` rewrites the score in the usual spelling, which `read_score` parses below.
             if let Err(why) = notation.respell(&mut cells) {
                 // The list of refused rows can be imported again. The question mark makes the score
                 // no number, so that the row does not count then unless it was corrected.

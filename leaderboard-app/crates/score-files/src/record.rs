@@ -57,8 +57,7 @@ pub(crate) fn first_of_table(
     let mut first: Vec<Record> = Vec::new();
     // Whether a blank line has come since the table in `first` began.
     let mut has_gap = false;
-    // Whether that table has rows with numbers within the header lines, and so may be an earlier
-    // one.
+    // Whether that table has rows of scores within the header lines, as an earlier table would.
     let mut has_rows = false;
 
     for record in records {
@@ -71,11 +70,10 @@ pub(crate) fn first_of_table(
         // A new table begins with a record of several cells. It follows a blank line, or it has
         // only words and follows rows with numbers.
         let begins_table = record.filled() > 1 && (has_gap || has_rows && !record.has_numbers());
-        // If the wanted table has no headings, it begins only below the header lines. A blank line
-        // alone does not show that another table is above, since headings may be followed by one
-        // too. So there must have been rows as well.
+        // A wanted table without headings begins below the header lines, after an earlier table's
+        // rows and a blank line. A blank line alone is no proof: one may follow headings too.
         let follows_table = !is_in_header && has_rows && has_gap;
-        if is_in_header && begins_table || follows_table {
+        if (is_in_header && begins_table) || follows_table {
             first.clear();
             has_gap = false;
             has_rows = false;
@@ -105,9 +103,12 @@ pub(crate) fn is_rounded_id(name: &str) -> bool {
 /// Whether a text is a spreadsheet's error as it is saved in CSV, such as `#N/A`, `#REF!`, or the
 /// German `#BEZUG!` and `#NV`.
 pub(crate) fn is_error_text(text: &str) -> bool {
-    text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
-        && !text.contains(char::is_lowercase)
-        && (text.ends_with(['!', '?']) || text.chars().nth(2) == Some('/') || text == "#NV")
+    let Some(code) = text.strip_prefix('#') else { return false };
+    if code.starts_with(char::is_numeric) || code.contains(char::is_lowercase) {
+        return false;
+    }
+    let is_like_n_a = code.chars().nth(1) == Some('/');
+    code.ends_with(['!', '?']) || is_like_n_a || code == "NV"
 }
 
 impl Cell {

@@ -15,13 +15,24 @@ pub(crate) enum RedisLayout {
     Terminal,
 }
 
+/// How many items are looked at to recognise the output.
+const LOOK_AT: usize = 50;
+
+/// A player or a score.
+struct Item {
+    line: u64,
+    text: String,
+    /// An empty line was skipped before it. Only the `Piped` layout reports that.
+    after_gap: bool,
+}
+
 impl RedisLayout {
     /// Recognises the output by `head`, the beginning of a file. A first line such as `name` is
     /// taken for the heading of a table, unless the user has given the format as Redis.
     pub(crate) fn detect(head: &[u8], is_format_given: bool) -> Option<Self> {
         let head = String::from_utf8_lossy(head);
         let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
-        let lines: Vec<&str> = lines.take(50).collect();
+        let lines: Vec<&str> = lines.take(LOOK_AT).collect();
         // The first item need not be in the first line: the command may have been copied too.
         if lines
             .iter()
@@ -32,7 +43,7 @@ impl RedisLayout {
         }
 
         // Redis prints infinite scores as `inf` and `-inf`.
-        let is_number = |line: &str| {
+        let is_score = |line: &str| {
             line.ends_with("inf")
                 || line.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e'))
         };
@@ -40,7 +51,7 @@ impl RedisLayout {
         let is_header =
             !is_format_given && lines.first().is_some_and(|line| headings::is_known_column(line));
         let is_piped =
-            lines.len() > 1 && !is_header && pairs.iter().all(|[_, score]| is_number(score));
+            lines.len() > 1 && !is_header && pairs.iter().all(|[_, score]| is_score(score));
         if is_piped { Some(Self::Piped) } else { None }
     }
 
@@ -53,7 +64,7 @@ impl RedisLayout {
             Self::Piped => Some(line.trim()).filter(|line| !line.is_empty()),
             Self::Terminal => strip_list_numbers(line).map(|item| item.trim_matches('"')),
         });
-        let names: Vec<&str> = items.step_by(2).take(25).collect();
+        let names: Vec<&str> = items.step_by(2).take(LOOK_AT / 2).collect();
         let mentions_scores = head.contains("(double)") || head.contains("withscores");
         // The first item may be a title above the numbers, so it is skipped unless it is alone.
         let title_lines = usize::from(names.len() > 1);
@@ -65,7 +76,9 @@ impl RedisLayout {
         self,
         text: &mut TextReader<R>,
     ) -> Result<Option<Cells>, RowError> {
-        let Some((line, player, after_gap)) = self.next_item(text)? else { return Ok(None) };
+        let Some(Item { line, text: player, after_gap }) = self.next_item(text)? else {
+            return Ok(None);
+        };
         // An empty line is a player with an empty name, or separates two outputs. If a number
         // follows, both are possible, and a wrong guess would swap all later players and scores.
         if after_gap
@@ -75,7 +88,7 @@ impl RedisLayout {
                        score, remove both lines; if not, remove only the empty one";
             return fatal_error(line, why);
         }
-        let Some((at, score, _)) = self.next_item(text)? else {
+        let Some(Item { line: score_line, text: score, .. }) = self.next_item(text)? else {
             return fatal_error(
                 line,
                 "the score of the last player is missing: is the output complete?",
@@ -84,7 +97,7 @@ impl RedisLayout {
         let parsed = number::parse(&score, Some(DecimalMark::Point));
         if parsed == Err(NumberError::NotANumber) && !score.trim().ends_with("inf") {
             return fatal_error(
-                at,
+                score_line,
                 format!("here should be the score of {player:?}, added by `withscores`"),
             );
         }
@@ -95,23 +108,22 @@ impl RedisLayout {
         Ok(Some(Cells { row, mark: Some(DecimalMark::Point), ..Cells::default() }))
     }
 
-    /// Returns the next item's line number, its text, and whether an empty line was skipped before
-    /// it. Empty lines are reported only for the `Piped` layout.
-    fn next_item<R: Read>(
-        self,
-        text: &mut TextReader<R>,
-    ) -> Result<Option<(u64, String, bool)>, RowError> {
+    fn next_item<R: Read>(self, text: &mut TextReader<R>) -> Result<Option<Item>, RowError> {
         let mut after_gap = false;
         while let Some((line, item)) = text.next_line()? {
             match self {
                 Self::Piped if !item.trim().is_empty() => {
-                    return Ok(Some((line, item, after_gap)));
+                    return Ok(Some(Item { line, text: item, after_gap }));
                 }
                 Self::Piped => after_gap = true,
                 Self::Terminal => {
                     if let Some(item) = strip_list_numbers(&item) {
                         let item = item.trim_prefix("(double) ");
-                        return unquote(line, item).map(|item| Some((line, item, false)));
+                        return Ok(Some(Item {
+                            line,
+                            text: unquote(line, item)?,
+                            after_gap: false,
+                        }));
                     }
                 }
             }

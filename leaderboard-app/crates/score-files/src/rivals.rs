@@ -6,6 +6,7 @@
 //! taken is judged like its rivals.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use super::columns::{Columns, OF_PLAYER, OF_SCORE};
 use super::headings::{IDS, PLAYER, WEAK, is_attribute, is_split, may_name_scores, normalize_name};
@@ -52,7 +53,8 @@ impl Profile {
         if is_number(text) {
             self.numbers += 1;
             self.ordinals += u64::from(text.parse() == Ok(row));
-            let fraction = text.rsplit_once(['.', ',']).map_or("", |it| it.1.trim_end_matches('0'));
+            let fraction =
+                text.rsplit_once(['.', ',']).map_or("", |(_, digits)| digits.trim_end_matches('0'));
             // Three digits may be a group of thousands, as in `1,234`, so they count as no
             // decimals.
             self.decimals = self.decimals.max(if fraction.len() == 3 { 0 } else { fraction.len() });
@@ -68,6 +70,22 @@ impl Profile {
             self.odd_numbers += u64::from(has_digits && !is_value);
         }
     }
+}
+
+/// The heading of a column, which is empty if the table has none.
+fn heading(columns: &Columns, at: usize) -> &str {
+    columns.names.get(at).map_or("", String::as_str)
+}
+
+/// The candidates for `part`, which is `OF_PLAYER` or `OF_SCORE`, that pass the test `fits`.
+fn keep_fitting(columns: &Columns, part: usize, fits: impl Fn(usize) -> bool) -> Vec<usize> {
+    let all = columns.candidates(part);
+    let taken = if part == OF_PLAYER { columns.player } else { columns.score };
+    let is_taken_by_heading = |at| at == taken && !columns.is_open[part];
+    let left: Vec<_> =
+        all.iter().copied().filter(|at| is_taken_by_heading(*at) || fits(*at)).collect();
+    // If no column fits, the cells have decided nothing.
+    if left.is_empty() { all } else { left }
 }
 
 /// Whether a text begins as `2026-03-14` or `14/03/2026` does.
@@ -121,51 +139,78 @@ impl Rivals {
         options: &Options,
         has_repeats: bool,
     ) -> [Vec<usize>; 2] {
-        let empty = Profile::default();
-        let profile = |at| self.profiles.get(&at).unwrap_or(&empty);
-        let heading = |at: usize| columns.names.get(at).map_or("", String::as_str);
-        let has_pattern = self.rows >= ROWS_MIN;
-        let [is_player_open, is_score_open] = columns.is_open;
+        [
+            keep_fitting(columns, OF_PLAYER, self.test_for_player(columns, has_repeats)),
+            keep_fitting(columns, OF_SCORE, self.test_for_score(columns, options)),
+        ]
+    }
+
+    /// A column that was never contested has an empty profile.
+    fn profile(&self, at: usize) -> &Profile {
+        static EMPTY: LazyLock<Profile> = LazyLock::new(Profile::default);
+        self.profiles.get(&at).unwrap_or(&EMPTY)
+    }
+
+    /// Returns the test of whether a column may have the player.
+    fn test_for_player(&self, columns: &Columns, has_repeats: bool) -> impl Fn(usize) -> bool {
+        let is_player_open = columns.is_open[OF_PLAYER];
 
         // A table is a league's if its players are headed `Team`, and each team has one row. The
         // columns after that one then describe the team.
-        let own = normalize_name(heading(columns.player));
-        let is_league =
-            has_pattern && !has_repeats && PLAYER[WEAK..IDS].iter().any(|it| it.contains(&&*own));
-        let may_be_player = |at| {
-            let Profile { filled, words, references, varies, .. } = *profile(at);
+        let team_headings = &PLAYER[WEAK..IDS];
+        let player_heading = normalize_name(heading(columns, columns.player));
+        let is_league = self.rows >= ROWS_MIN
+            && !has_repeats
+            && team_headings.iter().any(|group| group.contains(&&*player_heading));
+        move |at| {
+            let Profile { filled, words, references, varies, .. } = *self.profile(at);
             // A text that never changes is no player, except in the log of a single player.
             let may_be_one_players_log = is_player_open && at == columns.player;
             let describes_team = is_league && at > columns.player && !is_player_open;
+            let has_mostly_references = 2 * references > filled;
             (words > 0 || is_player_open)
-                && 2 * references <= filled
+                && !has_mostly_references
                 && (varies || filled < ROWS_MIN || may_be_one_players_log)
-                && !is_attribute(heading(at))
+                && !is_attribute(heading(columns, at))
                 && !describes_team
-        };
+        }
+    }
 
-        let has_times = |at| options.expects_times && profile(at).times > 0;
+    /// Returns the test of whether a column's numbers suit the board. On a board that does not
+    /// expect times, all numbers do.
+    fn test_for_format(&self, columns: &Columns, options: &Options) -> impl Fn(usize) -> bool {
+        let is_score_open = columns.is_open[OF_SCORE];
+        let has_times = move |at| options.expects_times && self.profile(at).times > 0;
         // A gap to the winner, or the time for a part of the race, such as `10K`.
-        let is_part_of_time = |at| profile(at).begins_at_zero || is_split(heading(at));
-        let follows_date = |at: usize| is_score_open && profile(at.wrapping_sub(1)).references > 0;
+        let is_part_of_time =
+            move |at| self.profile(at).begins_at_zero || is_split(heading(columns, at));
+        let follows_date =
+            |at: usize| is_score_open && at > 0 && self.profile(at - 1).references > 0;
         // A time in the column after a date may be the time of day.
         let has_whole_times = |at| has_times(at) && !is_part_of_time(at) && !follows_date(at);
         let prefers_times = columns.candidates(OF_SCORE).into_iter().any(has_whole_times);
         // Only a heading can show which of several columns has the time for the whole race. If one
         // does, the columns with parts of that time are ruled out.
         let is_named_time = !is_score_open && has_whole_times(columns.score);
-        let fits_format = |at| match has_times(at) {
-            true => !(is_named_time && is_part_of_time(at)),
+        move |at| {
+            if has_times(at) {
+                return !(is_named_time && is_part_of_time(at));
+            }
             // Beside a column of whole times, other numbers stay only if their heading names
             // scores, or if the choice is open and they have decimals, which may be seconds.
-            false => {
-                !prefers_times
-                    || may_name_scores(heading(at))
-                    || is_score_open && profile(at).decimals > 0
-            }
-        };
-        let may_be_score = |at| {
-            let Profile { filled, numbers, odd_numbers, ordinals, .. } = *profile(at);
+            !prefers_times
+                || may_name_scores(heading(columns, at))
+                || (is_score_open && self.profile(at).decimals > 0)
+        }
+    }
+
+    /// Returns the test of whether a column may have the score.
+    fn test_for_score(&self, columns: &Columns, options: &Options) -> impl Fn(usize) -> bool {
+        let is_score_open = columns.is_open[OF_SCORE];
+        let has_pattern = self.rows >= ROWS_MIN;
+        let fits_format = self.test_for_format(columns, options);
+        move |at| {
+            let Profile { filled, numbers, odd_numbers, ordinals, .. } = *self.profile(at);
             // A few numbers among texts come from shifted rows.
             let is_common = |count| count > filled / 10;
             let has_unknown_notation =
@@ -173,18 +218,8 @@ impl Rivals {
             let has_row_numbers = has_pattern && ordinals == self.rows && at < columns.player;
             (has_unknown_notation || is_common(numbers) && fits_format(at))
                 && !has_row_numbers
-                && !is_attribute(heading(at))
-        };
-
-        let fits: [&dyn Fn(usize) -> bool; 2] = [&may_be_player, &may_be_score];
-        [(OF_PLAYER, columns.player), (OF_SCORE, columns.score)].map(|(part, own)| {
-            let all = columns.candidates(part);
-            let is_named = |at| at == own && !columns.is_open[part];
-            let left: Vec<_> =
-                all.iter().copied().filter(|at| is_named(*at) || fits[part](*at)).collect();
-            // If no column fits, the cells have decided nothing.
-            if left.is_empty() { all } else { left }
-        })
+                && !is_attribute(heading(columns, at))
+        }
     }
 
     /// Whether the column has more decimals than the scale keeps, so that choosing it needs
@@ -192,7 +227,7 @@ impl Rivals {
     pub(crate) fn needs_rounding(&self, at: usize, options: &Options) -> bool {
         let Some(scale) = options.scale.or(options.board_scale) else { return false };
         let Some(profile) = self.profiles.get(&at) else { return false };
-        let kept_decimals = usize::from(scale.0);
+        let kept_decimals = usize::from(scale.decimals());
         !options.round && profile.decimals > kept_decimals
     }
 }

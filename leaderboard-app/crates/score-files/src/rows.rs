@@ -3,6 +3,7 @@
 //! The format of a text is detected from its *head*, the first `ITEM_BYTES_MAX` bytes or so. If the
 //! head can be read in several ways, the result is a *question*: an error whose message names the
 //! options that would decide. A *notice* tells the user something without stopping the import.
+//! A *list of refused rows* is a table with fixed columns, which an earlier import has written.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
@@ -199,8 +200,8 @@ impl<R> Rows<R> {
     }
 }
 
-/// Finds the table in a sheet. The first attempt includes the hidden rows and columns. If it picks
-/// a hidden column that the user has not chosen, `--hidden` decides what happens.
+/// Finds the table in a sheet. The first attempt keeps the hidden columns. If that attempt guesses
+/// a hidden column, `--hidden` decides whether a second attempt skips them.
 fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> {
     let detect = |hidden| {
         let records = join_header_rows(sheet.first_records(hidden, options), options);
@@ -254,6 +255,7 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     } else {
         None
     };
+    // Output that was copied from a terminal, such as `1) "ada"`, is never read as a table.
     let may_be_table = allows(&[Format::Csv, Format::Tsv]) && redis != Some(RedisLayout::Terminal);
     let mut splits =
         if may_be_table { csv::separator_candidates(head, options) } else { Vec::new() };
@@ -273,29 +275,37 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
         return Ok(Layout::Redis(redis));
     }
 
+    detect_by_content(head, &splits, options)
+}
+
+/// Decides between a table without known headings and plain lines such as `ada: 41`. `splits` has
+/// the first records, once for each separator that a table may have.
+fn detect_by_content(head: &[u8], splits: &[Split], options: &Options) -> Result<Layout, RowError> {
     let table = splits.iter().find_map(|split| {
         let header = Header::by_content(&split.records, options).transpose()?;
         Some((split, header))
     });
     let has_header_lines = options.header_lines.is_some_and(|lines| lines > 0);
     match (table, &*Lines::candidates(head, options)) {
-        // The text is a table, unless plain lines fit too and its separator is a comma without
-        // headings. That comma may be part of a score, as in `ada: 1,200`.
+        // A table wins if no plain lines fit, if its separator is no comma, or if it has a row of
+        // headings. Otherwise the comma may be part of a score, as in `ada: 1,200`.
         (Some((split, header)), lines)
             if lines.is_empty() || split.separator != b',' || heading(&split.records).is_some() =>
         {
             table_layout(split, header?, options)
         }
+        // No table fits, and plain lines fit in exactly one way.
         (None, [_]) if has_header_lines => fatal_error(
             1,
             "only a table has header lines: delete these lines, and omit that option",
         ),
         (None, [lines]) => Ok(Layout::Lines(*lines)),
+        // Nothing fits.
         (None, []) if is_read_without_format(head, options) => fatal_error(
             1,
             "the file has another format or separator than the given one: omit that option",
         ),
-        (None, []) => fatal_error(1, why_no_layout(head, &splits, options)),
+        (None, []) => fatal_error(1, why_no_layout(head, splits, options)),
         // Plain lines fit with several separators, or a table with commas fits as well.
         (table, lines) => {
             let mut answers: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
@@ -339,8 +349,9 @@ fn table_layout(split: &Split, header: Header, options: &Options) -> Result<Layo
 /// those of an earlier table would be found.
 fn check_header_is_in_head(head: &[u8], options: &Options) -> Result<(), RowError> {
     let Some(header_lines) = options.header_lines else { return Ok(()) };
-    let count = |end: u8| head.split(|byte| *byte == end).count() as u64 - 1;
-    let whole_lines = count(b'\n').max(count(b'\r'));
+    let line_ends = |end: u8| head.split(|byte| *byte == end).count() as u64 - 1;
+    let whole_lines = line_ends(b'\n').max(line_ends(b'\r'));
+    // A head below the limit is the whole file.
     if head.len() < ITEM_BYTES_MAX || header_lines <= whole_lines {
         return Ok(());
     }

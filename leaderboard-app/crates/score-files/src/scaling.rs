@@ -29,13 +29,14 @@ pub(crate) fn read_score(
 ) -> Result<Score, RowError> {
     let text = &row.score;
     let is_time = text.contains(':');
+    // Even without `--round`, the error of a double is dropped, as in `71.254999999999995`.
     let rounding = if options.round { Rounding::Nearest } else { Rounding::OfDoubles };
     let parse = |scale| number::parse_scaled(text, mark, scale, rounding);
     // The smallest scale that holds this score, and also the file's score with the most decimals.
     let needed_scale = || {
         let own = (0..=9).map(Scale).find(|scale| parse(Some(*scale)).is_ok())?;
         match options.finest_scale {
-            Some(finest) if finest.0 > own.0 => Some(finest),
+            Some(finest) if finest.decimals() > own.decimals() => Some(finest),
             _ => Some(own),
         }
     };
@@ -53,7 +54,7 @@ pub(crate) fn read_score(
                 )
             }
         }
-        (Err(NumberError::NotWhole), Some(scale)) if scale.0 > 0 => {
+        (Err(NumberError::NotWhole), Some(scale)) if scale.decimals() > 0 => {
             // Advice to add decimals needs the unit of the scores that the board has already. That
             // unit is known only if this import's scale is the board's own.
             let is_unit_known = !options.board_has_scores || options.board_scale == Some(scale);
@@ -61,12 +62,12 @@ pub(crate) fn read_score(
                 Some(needed) if is_unit_known => format!(
                     "has too many decimals. {}. To keep {}, use --round",
                     advise_rules(needed, is_time, options),
-                    scale.0
+                    scale.decimals()
                 ),
-                _ => format!("has too many decimals: use --round to keep {}", scale.0),
+                _ => format!("has too many decimals: use --round to keep {}", scale.decimals()),
             }
         }
-        // What is left includes a fraction with `--scale 1`, by which the user refuses such rows.
+        // Any other error refuses only the row. So does a fraction if the user gave `--scale 1`.
         (Err(_), _) if text.is_empty() => return row.clone().reject("the score is missing"),
         (Err(error), _) => return row.clone().reject(&error.to_string()),
     };
@@ -76,7 +77,8 @@ pub(crate) fn read_score(
 /// The advice, with commands, on how to get a board that holds scores of the `needed` scale.
 fn advise_rules(needed: Scale, is_time: bool, options: &Options) -> String {
     let board = options.board_name.as_deref().unwrap_or("BOARD");
-    let decimals_now = options.board_scale.map_or(0, |scale| scale.0);
+    let decimals_now = options.board_scale.map_or(0, Scale::decimals);
+    let decimals_needed = needed.decimals();
     // The command that gives the board `name` these decimals. `like` is a board to copy rules from.
     let set_rules = |name: &str, like: Option<&str>| {
         let mut arguments = vec![Positional(&name)];
@@ -84,14 +86,14 @@ fn advise_rules(needed: Scale, is_time: bool, options: &Options) -> String {
         if is_time && !options.expects_times {
             arguments.push(Named("--format", &"time"));
         }
-        arguments.push(Named("--decimals", &needed.0));
+        arguments.push(Named("--decimals", &decimals_needed));
         advice::command("leaderboard boards set", &arguments)
     };
 
     // A board with scores keeps its decimals, so more decimals take a new board.
-    let mut advice = if options.board_has_scores && needed.0 > decimals_now {
+    let mut advice = if options.board_has_scores && decimals_needed > decimals_now {
         let create = set_rules("NEW", Some(board));
-        let factor = Scale(needed.0 - decimals_now);
+        let factor = Scale(decimals_needed - decimals_now);
         // An export has the scores of all time. Without `--all-time-only`, they would count in the
         // open seasons too.
         let flags = [Named("--scale", &factor), Flag("--all-time-only")];

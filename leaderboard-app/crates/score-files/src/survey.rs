@@ -58,10 +58,10 @@ impl Survey {
         let mut names = NameTally::default();
         // For the report on namesakes, which includes rows with a bad score: the names, and the
         // cells of all columns. The reader fills both.
-        let mut with_refused = NameTally::default();
+        let mut names_with_refused = NameTally::default();
         let mut census = Census::default();
 
-        while let Some(row) = reader.next_with(Some((&mut census, &mut with_refused))) {
+        while let Some(row) = reader.next_with(Some((&mut census, &mut names_with_refused))) {
             match row {
                 Ok(row) => {
                     survey.rows += 1;
@@ -84,14 +84,20 @@ impl Survey {
 
         survey.players = names.players();
         survey.rare_repeat = names.rare_repeat().cloned();
-        survey.namesakes =
-            reader.columns().and_then(|columns| with_refused.notice(columns, &census, survey.rows));
-        let reading = [&[reader.reading()], &survey.plan.notices[..]].concat().join("\n");
+        survey.namesakes = reader
+            .columns()
+            .and_then(|columns| names_with_refused.notice(columns, &census, survey.rows));
+        let mut reading = reader.reading();
+        for notice in &survey.plan.notices {
+            reading.push('\n');
+            reading.push_str(notice);
+        }
         Ok(Self { reading, scale: reader.scale(), is_json: reader.is_json(), ..survey })
     }
 }
 
-/// Whether an import has failed: if it refused all rows, or any and `is_strict`.
+/// Whether an import has failed. A strict import fails if it has refused any row. Any other import
+/// fails only if it has refused all of its rows.
 pub const fn is_failure(counted: u64, refused: u64, is_strict: bool) -> bool {
     refused > 0 && (is_strict || counted == 0)
 }

@@ -18,6 +18,9 @@ use super::record::{Cell, CellKind, Record, is_error_text, is_rounded_id};
 use super::totals::{TOTAL, is_total_label};
 use super::{BadRow, Cells, RowError, fatal_error, quoted};
 
+/// The index of the column `reason` in a list of refused rows.
+const REASON_COLUMN: usize = 1;
+
 #[derive(Debug)]
 pub(crate) struct Table {
     pub header: Header,
@@ -44,13 +47,17 @@ impl Table {
         match options.header_lines {
             Some(lines) if header.refused_list.is_none() => {
                 header.line = lines;
+                // No heading proves that the skipped lines have no scores.
                 header.is_guess = lines > 0;
             }
+            // Fails if one of the first rows looks like a further row of headings.
             _ => header.check_end(records)?,
         }
         if options.player_column.is_none() {
+            // The columns beside the player's may have the rest of the name.
             header.columns.add_adjacent_neighbours();
         }
+        // `is_legacy` asks for the rows as release 0.1.1 read them.
         if options.score_column.is_none() && !options.is_legacy {
             header.find_rival_scores(records, options.expects_times);
         }
@@ -69,8 +76,9 @@ impl Table {
         Ok(Self { header, name_column: None, padded_width, trims_names, numbered_header })
     }
 
-    /// Whether the first row may really be the headings, and what was taken for them only a title.
-    /// A known or chosen heading above the players rules that out, and so do two other known ones.
+    /// Whether the first row may really have the headings, because the header that was found may
+    /// be only a title. It is no title if it has a known or chosen heading above the players, or
+    /// any two known headings.
     pub(crate) fn may_have_more_header(&self, options: &Options) -> bool {
         let Header { columns, .. } = &self.header;
         let chosen = options.player_column.iter().flat_map(|it| split_joined(it));
@@ -91,8 +99,11 @@ impl Table {
     /// The end of the sentence that tells people how the file is read.
     pub(crate) fn reading(&self) -> String {
         let Header { is_guess, line, columns, .. } = &self.header;
-        let skipped = is_guess.then(|| format!(", the rows after line {line}"));
-        skipped.unwrap_or_default() + &columns.reading()
+        if *is_guess {
+            format!(", the rows after line {line}{}", columns.reading())
+        } else {
+            columns.reading()
+        }
     }
 
     pub(crate) fn next_row(
@@ -108,7 +119,8 @@ impl Table {
                 continue;
             }
 
-            // A name may be merged over several rows, of which only some have a score.
+            // In a sheet, a name may be merged over several rows. The lower rows have a `Merged`
+            // cell, and are skipped unless they have a score.
             let name = record.cells.get(columns.player).map(|cell| &cell.kind);
             let is_second_line =
                 matches!(name, Some(CellKind::Merged(_))) && record.text(columns.score).is_empty();
@@ -130,6 +142,15 @@ impl Table {
         record.cells.iter().map(|cell| &cell.text).eq(headings)
     }
 
+    /// Whether a row has more cells than the table has columns, as when a separator within a name
+    /// has shifted the later cells to the right.
+    fn has_surplus_cells(&self, cells: &[Cell]) -> bool {
+        let width = self.header.width;
+        // With more than two columns, the shifted last cell may be empty, so empty cells count too.
+        let is_shifted = width > 2 && cells.len() > self.padded_width;
+        is_shifted || cells.iter().skip(width).any(|cell| !cell.text.is_empty())
+    }
+
     /// Takes the player, the score and the metadata from a record. `is_after_gap` says that a blank
     /// line is above it.
     fn choose_cells(
@@ -138,7 +159,7 @@ impl Table {
         is_after_gap: bool,
         options: &Options,
     ) -> Result<Cells, RowError> {
-        let Header { columns, width, refused_list, .. } = &self.header;
+        let Header { columns, refused_list, .. } = &self.header;
         let (line, cells, empty) = (record.line, &record.cells, Cell::default());
         if columns.is_other_header(&record, is_after_gap) {
             return fatal_error(line, "another table begins here: give each a file of its own");
@@ -168,20 +189,20 @@ impl Table {
             let score = format!("{} ?", row.score);
             return BadRow { score, ..row }.reject("it repeats the header");
         }
-        // A separator within a name shifts the cells to the right. With more than two columns, even
-        // an empty surplus cell shows that, since the row's last column may have been empty.
-        let is_shifted = *width > 2 && cells.len() > self.padded_width;
-        if is_shifted || cells.iter().skip(*width).any(|cell| !cell.text.is_empty()) {
-            // Any of these cells may be the score. Joined, they are again no number.
+        if self.has_surplus_cells(cells) {
+            // Any of these cells may be the score. Joined, they are no number, so the row must
+            // be corrected before it counts.
             let score = record.texts().get(columns.score..).unwrap_or_default().join(" / ");
             let why = "it has more cells than the table has columns: put quotes around a name or \
                        a number that contains the separator, or correct the header";
             return BadRow { score, metadata: None, display_name: None, ..row }.reject(why);
         }
 
-        // A total sums up other rows. In a list of refused rows, the column `reason` says so.
+        // A total sums up other rows. A sheet marks it by a formula or a table's totals row, and a
+        // list of refused rows by its reason. `--totals keep` overrides both.
         let is_total = options.totals != Some(Inclusion::Keep)
-            && (score.is_aggregate || refused_list.is_some() && record.text(1) == TOTAL);
+            && (score.is_aggregate
+                || refused_list.is_some() && record.text(REASON_COLUMN) == TOTAL);
         // The cells of the name, without those in quotes: `"#N/A"` is taken literally.
         let names =
             || columns.player_parts().map(name_cell).filter(|it| it.kind != CellKind::Quoted);
@@ -202,6 +223,7 @@ impl Table {
             _ => true,
         });
 
+        // A sheet's numbers and times always have a point. Only a text may have a decimal comma.
         let is_text = matches!(score.kind, CellKind::Text | CellKind::Quoted);
         Ok(Cells {
             mark: if is_text { options.decimal_mark } else { Some(DecimalMark::Point) },

@@ -90,7 +90,8 @@ impl<R: Read> TextReader<R> {
     /// The next byte, without taking it.
     pub(crate) fn peek(&mut self) -> io::Result<Option<u8>> {
         while self.at == self.ready.len() {
-            if !self.read_more()? && self.at == self.ready.len() {
+            let has_more = self.read_more()?;
+            if !has_more {
                 return Ok(None);
             }
         }

@@ -20,7 +20,7 @@ use sum::Sum;
 /// The reason for refusing a total. In a list of refused rows, it also marks the row as a total.
 pub(crate) const TOTAL: &str = "it sums up other rows; if it is a player, delete this reason";
 
-/// How many such rows a message names.
+/// How many totals a message names.
 pub(crate) const NAMED_MAX: usize = 10;
 
 /// Maximum number of rows that are remembered as possible totals.
@@ -93,38 +93,8 @@ impl Totals {
         self.rises |= score > previous;
         self.falls |= score < previous;
 
-        // The columns that every player so far has filled, as bits.
-        let usual = match &self.first {
-            Some((first, _)) => first.filled & !self.ever_empty,
-            None => 0,
-        };
-        // The sum that the score matches, if any. Its `terms` are its scores other than 0.
-        let sum = [&self.players, &self.group, &self.all].into_iter().find(|it| it.equals(score));
-        let follows_total = self.group.rows == 0 && !self.candidates.is_empty();
-        let is_above_all = self.players.terms > 1 && score > self.players.max;
-        let verdict = match sum {
-            // A label, with a sum that matches or cannot be checked.
-            _ if cells.has_total_label && (sum.is_some() || self.has_unreadable) => {
-                Some(TotalsVerdict::Certain)
-            }
-            // A sum right below a candidate, as a grand total is below the last subtotal.
-            Some(sum) if sum.terms > 1 && follows_total => {
-                Some(judge(cells, sum, usual).unwrap_or(TotalsVerdict::Possible))
-            }
-            // Any other sum, unless the row merely ties with the row above.
-            Some(sum) if sum.terms > 1 && score != previous => judge(cells, sum, usual),
-            // No exact sum, but more than any player has.
-            _ if cells.has_total_label && is_above_all => Some(TotalsVerdict::Likely),
-            _ if is_above_all && self.players.nearly_equals(score) => Some(TotalsVerdict::Possible),
-            // An average, or the subtotal of a group with a single score.
-            _ => {
-                let is_subtotal = self.group.terms == 1 && self.group.value == score;
-                let is_mean = self.players.has_mean(score);
-                let is_likely = (is_mean && follows_total)
-                    || ((is_mean || is_subtotal) && has_caption(&cells.row.player));
-                if is_likely { Some(TotalsVerdict::Likely) } else { None }
-            }
-        };
+        let follows_total = self.is_latest_a_candidate();
+        let verdict = self.verdict(cells, score, previous);
 
         self.sums_up_candidates =
             self.all.equals(score) && !self.players.equals(score) && !follows_total;
@@ -146,6 +116,47 @@ impl Totals {
         }
     }
 
+    const fn is_latest_a_candidate(&self) -> bool {
+        self.group.rows == 0 && !self.candidates.is_empty()
+    }
+
+    /// Compares a row with the rows above it. `previous` is the score just above. `None` if the
+    /// row is taken for a player.
+    fn verdict(&self, cells: &Cells, score: i128, previous: i128) -> Option<TotalsVerdict> {
+        // The columns that every player so far has filled, as bits.
+        let usual = match &self.first {
+            Some((first, _)) => first.filled & !self.ever_empty,
+            None => 0,
+        };
+        // The sum that the score matches, if any. Its `terms` are its scores other than 0.
+        let sum = [&self.players, &self.group, &self.all].into_iter().find(|it| it.equals(score));
+        let follows_total = self.is_latest_a_candidate();
+        let is_above_all = self.players.terms > 1 && score > self.players.max;
+        match sum {
+            // A label, with a sum that matches or cannot be checked.
+            _ if cells.has_total_label && (sum.is_some() || self.has_unreadable) => {
+                Some(TotalsVerdict::Certain)
+            }
+            // A sum right below a candidate, as a grand total is below the last subtotal.
+            Some(sum) if sum.terms > 1 && follows_total => {
+                Some(judge(cells, sum, usual).unwrap_or(TotalsVerdict::Possible))
+            }
+            // Any other sum, unless the row merely ties with the row above.
+            Some(sum) if sum.terms > 1 && score != previous => judge(cells, sum, usual),
+            // No exact sum, but more than any player has.
+            _ if cells.has_total_label && is_above_all => Some(TotalsVerdict::Likely),
+            _ if is_above_all && self.players.nearly_equals(score) => Some(TotalsVerdict::Possible),
+            // An average, or the subtotal of a group with a single score.
+            _ => {
+                let is_subtotal = self.group.terms == 1 && self.group.value == score;
+                let is_mean = self.players.has_mean(score);
+                let is_likely = (is_mean && follows_total)
+                    || ((is_mean || is_subtotal) && has_caption(&cells.row.player));
+                if is_likely { Some(TotalsVerdict::Likely) } else { None }
+            }
+        }
+    }
+
     pub(crate) const fn is_sorted(&self) -> bool {
         !(self.rises && self.falls)
     }
@@ -158,10 +169,10 @@ impl Totals {
         choice: Option<Inclusion>,
         may_have_written: bool,
     ) -> Result<BTreeSet<u64>, RowError> {
-        let ends_with_total = self.group.rows == 0 && !self.candidates.is_empty();
+        let ends_with_total = self.is_latest_a_candidate();
         if ends_with_total && self.sums_up_candidates {
-            // The last row has counted the earlier candidates, so they are players, unless their
-            // names say otherwise.
+            // The last row's sum includes the earlier candidates. So they are players, unless they
+            // are certain totals or have a caption.
             let last = self.candidates.pop();
             self.candidates
                 .retain(|it| it.verdict == TotalsVerdict::Certain || has_caption(&it.name));
@@ -200,11 +211,13 @@ impl Totals {
     }
 }
 
-/// Judges a row whose score equals `sum`. `None` if the match is taken for chance. There are two
-/// signs of a total. The sum may be *distinctive*, which means unlikely to be met by chance. And
-/// the row may stand out, by a caption or by an empty cell in one of the `usual` columns, such as
-/// the rank. `usual` has a bit for each column that all players have filled. Its bit 0 stands for
-/// "no blank line above", so a blank line also makes a row stand out.
+/// Judges a row whose score equals `sum`. `None` if the match is taken for chance.
+///
+/// There are two signs of a total. The sum may be *distinctive*, which means unlikely to be met by
+/// chance. And the row may stand out: it has a caption, or lacks something that all players have.
+///
+/// `usual` says what all players have, in the bits of `Cells::filled`. Bit n means that the nth
+/// cell is filled, and bit 0 that no blank line is above the row.
 fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Option<TotalsVerdict> {
     let has_caption = has_caption(&cells.row.player);
     let lacks_usual_cell = usual & !cells.filled != 0;

@@ -43,6 +43,67 @@ pub struct Sheet {
     fingerprint: Fingerprint,
 }
 
+/// Finds the formulas that were never calculated.
+///
+/// A library that cannot calculate stores 0 as the result of each formula. It also sets the flag
+/// `needs_calculation`, but LibreOffice saves these zeros again without that flag. So a result of 0
+/// is believed only in a column that shows other signs of real values.
+#[derive(Default)]
+struct FormulaResults {
+    /// The columns with such signs.
+    calculated_columns: BTreeSet<u32>,
+    /// The formulas with a result of 0, as indexes into `Sheet::cells`.
+    zeros: Vec<usize>,
+}
+
+impl FormulaResults {
+    /// Notes a cell, and marks it at once if it is a formula without any result. `index` is the
+    /// place that the cell is about to get in `Sheet::cells`.
+    fn observe(
+        &mut self,
+        structure: &Structure,
+        at: CellPosition,
+        value: &DataRef<'_>,
+        cell: &mut Cell,
+        index: usize,
+    ) {
+        let (_, column) = at;
+        if !structure.has_formula(at) {
+            // Beside numbers that were typed in, a result of 0 is plausible.
+            let is_number = matches!(value, DataRef::Float(_) | DataRef::DateTime(_));
+            if is_number && !structure.needs_calculation {
+                self.calculated_columns.insert(column);
+            }
+            return;
+        }
+        match value {
+            // A formula without a result. It gets the text of a number, so that the search for the
+            // header does not take its row for headings.
+            DataRef::Empty => {
+                cell.text = "0".to_owned();
+                cell.kind = CellKind::Uncalculated;
+            }
+            DataRef::Float(0.0) => self.zeros.push(index),
+            DataRef::DateTime(time) if time.as_f64() == 0.0 => self.zeros.push(index),
+            // Any other result shows that its column was calculated, unless it is a total.
+            _ if cell.is_aggregate => {}
+            _ => {
+                self.calculated_columns.insert(column);
+            }
+        }
+    }
+
+    /// Marks the results of 0 that are not believed.
+    fn mark_placeholders(&self, cells: &mut [(CellPosition, Cell)]) {
+        for &index in &self.zeros {
+            let ((_, column), cell) = &mut cells[index];
+            if !self.calculated_columns.contains(column) {
+                cell.kind = CellKind::Uncalculated;
+            }
+        }
+    }
+}
+
 impl Sheet {
     /// The first bytes of a workbook, which is a zip file.
     pub const MAGIC: [u8; 4] = *b"PK\x03\x04";
@@ -71,38 +132,14 @@ impl Sheet {
         let mut reader = workbook.worksheet_cells_reader(&name)?;
         let (mut cells, mut fingerprint) = (Vec::new(), Fingerprint::new(width, limit));
         let mut bytes_left = 3 * limit;
-        // A formula's stored result of 0 may be a mere placeholder. It is believed only in a column
-        // that shows other signs of real values. `zero_results` has indexes into `cells`.
-        let mut calculated_columns = BTreeSet::new();
-        let mut zero_results = Vec::new();
+        let mut formulas = FormulaResults::default();
         let mut merged = BTreeMap::<_, BTreeMap<_, _>>::new();
         while let Some((found, style)) = reader.next_cell_with_style_id()? {
             let (at @ (row, column), value) = (found.get_position(), found.get_value());
             fingerprint.add(at, value)?;
             let mut cell = cell::typed(value, structure.format(style));
             cell.is_aggregate = structure.is_aggregate(at);
-            match value {
-                DataRef::Float(_) | DataRef::DateTime(_) if !structure.has_formula(at) => {
-                    // Beside numbers that were typed in, a result of 0 is plausible.
-                    if !structure.needs_calculation {
-                        calculated_columns.insert(column);
-                    }
-                }
-                _ if !structure.has_formula(at) => {}
-                // A formula without a result. It gets the text of a number, so that the search for
-                // the header does not take its row for headings.
-                DataRef::Empty => {
-                    cell.text = "0".to_owned();
-                    cell.kind = CellKind::Uncalculated;
-                }
-                DataRef::Float(0.0) => zero_results.push(cells.len()),
-                DataRef::DateTime(time) if time.as_f64() == 0.0 => zero_results.push(cells.len()),
-                // Any other result shows that its column was calculated, unless it is a total.
-                _ if cell.is_aggregate => {}
-                _ => {
-                    calculated_columns.insert(column);
-                }
-            }
+            formulas.observe(&structure, at, value, &mut cell, cells.len());
             if cell.text.is_empty() {
                 continue;
             }
@@ -118,15 +155,7 @@ impl Sheet {
             cells.push((at, cell));
         }
 
-        // A library that cannot calculate stores 0 for each formula, and sets `needs_calculation`.
-        // That flag alone is not enough, because LibreOffice saves these zeros again without it.
-        for at in zero_results {
-            let ((_, column), cell) = &mut cells[at];
-            if !calculated_columns.contains(column) {
-                cell.kind = CellKind::Uncalculated;
-            }
-        }
-
+        formulas.mark_placeholders(&mut cells);
         cells.sort_by_key(|(at, _)| *at);
         cells.dedup_by_key(|(at, _)| *at);
         let sheet = Self { name, cells, merged, structure, fingerprint };
@@ -164,7 +193,8 @@ impl Sheet {
         options: &Options,
     ) -> Vec<Record> {
         let width = self.cells.iter().map(|((_, column), _)| *column as usize + 1).max();
-        let mut records = first_of_table(self.records_from(&mut 0), options.header_lines);
+        let mut next_cell = 0;
+        let mut records = first_of_table(self.records_from(&mut next_cell), options.header_lines);
         for record in &mut records {
             record.cells.resize(width.unwrap_or_default(), Cell::default());
             for (at, cell) in record.cells.iter_mut().enumerate() {
@@ -188,8 +218,8 @@ impl Sheet {
         };
         std::iter::from_fn(move || {
             let ((row, _), _) = *self.cells.get(*next)?;
-            // Rows count from 0 and lines from 1, so the blank record has the line just above
-            // `row`.
+            // Empty rows come first. Rows count from 0 and lines from 1, so the line with the
+            // number `row` is the last empty one.
             if expected_row < row {
                 expected_row = row;
                 return Some(Record { line: row.into(), ..Record::default() });

@@ -83,10 +83,10 @@ impl Writer {
         if self.columns.rank {
             to.extend_from_slice(format!("{}{separator}", line.rank).as_bytes());
         }
-        self.put_name(line.player, to);
+        self.put_exported_name(line.player, to);
         if self.columns.display_name {
             to.extend_from_slice(separator.as_bytes());
-            self.put_name(line.display_name.unwrap_or_default(), to);
+            self.put_exported_name(line.display_name.unwrap_or_default(), to);
         }
         to.extend_from_slice(format!("{separator}{}", line.score).as_bytes());
         if self.columns.metadata {
@@ -95,13 +95,14 @@ impl Writer {
         }
     }
 
-    fn put_name(&self, name: &str, to: &mut Vec<u8>) {
+    fn put_exported_name(&self, name: &str, to: &mut Vec<u8>) {
         // An import takes a bare name such as `#N/A` for a spreadsheet's error, unless it
         // recognises the file as an export. It does so only by the plain header, without ranks and
         // display names. Below any other header, such a name needs quotes.
         let has_plain_header = !self.columns.rank && !self.columns.display_name;
         if !has_plain_header && is_error_text(name) {
-            put_cell(&escape(name), true, to);
+            let is_quoted = true;
+            put_cell(&escape(name), is_quoted, to);
         } else {
             put_name(name, self.is_for_spreadsheet, to);
         }
@@ -187,14 +188,16 @@ impl BadRow {
         to.extend_from_slice(format!("{},", self.line).as_bytes());
         put_value(&self.why, to);
         to.push(b',');
-        put_name(&self.player, true, to);
+        // The list may be corrected in a spreadsheet, which must keep a name such as `007`.
+        let as_text = true;
+        put_name(&self.player, as_text, to);
         for cell in [&*self.score, self.metadata.as_deref().unwrap_or_default()] {
             to.push(b',');
             put_value(cell, to);
         }
         if has_names {
             to.push(b',');
-            put_name(self.display_name.as_ref().map_or("", |name| &name.text), true, to);
+            put_name(self.display_name.as_ref().map_or("", |name| &name.text), as_text, to);
         }
         to.push(b'\n');
     }

@@ -18,8 +18,8 @@ pub(super) struct Candidates {
     /// A possible object has an *odd* member, which is neither a number nor a row. So it may be the
     /// error message of an API, such as `{"code": 404, "error": "not found"}`.
     has_odd: bool,
-    /// Two consecutive objects have the same `last_shape`. pandas writes a data frame so, with one
-    /// object for each column and the numbers of the rows as keys.
+    /// Two consecutive objects have equally many members, and the same number as their first key.
+    /// pandas writes a data frame so: one object for each column, with row numbers as its keys.
     has_columns: bool,
     /// The first key and the size of the place that was closed last, if that key is a number.
     last_shape: Option<(u64, u64)>,

@@ -79,10 +79,11 @@ impl JsonCursor {
                     return Ok(Step::Value(None));
                 }
                 let key = serde_json::from_str::<String>(&take_value(text)?);
-                match (key, skip_filler(text, false)?) {
+                let is_outside = false;
+                match (key, skip_filler(text, is_outside)?) {
                     (Ok(key), Some(b':')) => {
                         text.next_byte()?;
-                        skip_filler(text, false)?;
+                        skip_filler(text, is_outside)?;
                         if parent.members == 1 {
                             parent.first_index = key.parse().ok();
                         }

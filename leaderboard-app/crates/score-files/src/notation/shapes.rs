@@ -114,9 +114,15 @@ pub(crate) struct ColumnShapes {
     /// Scores above 0 without a sign.
     unsigned: Shape,
     has_negative: bool,
-    /// The first row that has the most decimals, with its decimal mark. Then the unit of its last
-    /// decimal: 0.01, in billionths, for `1.25`.
-    finest: Option<((BadRow, Option<DecimalMark>), i128)>,
+    finest: Option<FinestScore>,
+}
+
+/// The first score that has the most decimals.
+struct FinestScore {
+    /// Its row as the file has it, with its decimal mark.
+    written: (BadRow, Option<DecimalMark>),
+    /// The unit of its last decimal: 0.01, in billionths, for `1.25`.
+    step: i128,
 }
 
 impl ColumnShapes {
@@ -124,24 +130,9 @@ impl ColumnShapes {
     pub(crate) fn observe(&mut self, cells: &Cells, options: &Options) -> Option<i128> {
         let (has_plus, written) = split_plus(&cells.row.score);
 
-        // First the times that may end in hundredths. Their value is not known yet, so 0 stands in.
-        // `clock` is a time such as `1:21:45`, whose last part could be seconds or hundredths.
+        // A time such as `1:21:45`, whose last part could be seconds or hundredths.
         let clock = ClockTime::parse(written).filter(|it| it.is_ambiguous);
-        if let Some(clock) = clock
-            && (clock.is_dotted || !is_sexagesimal(clock.last))
-        {
-            self.unclear_times.add(cells, 0);
-            self.shown.add(cells, 0);
-            self.has_dotted_times |= clock.is_dotted;
-        }
-        if let Some((seconds, last)) = two_parts(written, ':')
-            && let (Ok(seconds), Ok(60..)) = (seconds.parse::<u8>(), last.parse::<u8>())
-        {
-            self.seconds_and_hundredths.add(cells, i128::from(seconds) * ONE);
-            if options.times == Some(Times::MinutesSecondsFraction) {
-                self.shown.add(cells, 0);
-            }
-        }
+        self.observe_hundredths(cells, written, clock, options);
 
         // The value, as it is read if the user says nothing about the notation.
         let usual = Notation::default().usual_spelling(written, &cells.kind);
@@ -160,15 +151,10 @@ impl ColumnShapes {
         let is_time = text.contains(':');
         let is_fraction = value % ONE != 0;
 
-        // What the cell proves about the decimal mark. A fraction that `--scale 1` will refuse
-        // proves nothing. A mark that repeats, as in `1.234.567`, proves the other mark.
+        // A fraction that `--scale 1` will refuse proves nothing about the decimal mark.
         let is_refused = is_fraction && options.scale == Some(Scale(0)) && !options.round;
-        let proves_mark = cells.mark.is_none() && !is_refused;
-        if proves_mark && let Some(last) = written.rmatches(['.', ',']).next() {
-            let groups_thousands = !is_time && written.matches(last).count() > 1;
-            let is_point = if groups_thousands { last == "," } else { last == "." };
-            self.has_point |= is_point;
-            self.has_comma |= !is_point;
+        if cells.mark.is_none() && !is_refused {
+            self.observe_mark(written, is_time);
         }
 
         if clock.is_some_and(|it| it.last == "00") {
@@ -191,11 +177,54 @@ impl ColumnShapes {
         self.has_negative |= value < 0;
 
         // A score that is no multiple of the finest unit so far has more decimals.
-        if is_fraction && self.finest.as_ref().is_none_or(|(_, step)| value % step != 0) {
+        if is_fraction && self.finest.as_ref().is_none_or(|finest| value % finest.step != 0) {
             let step = (0..9).rev().map(|zeros| 10_i128.pow(zeros)).find(|step| value % step == 0);
-            self.finest = step.map(|step| ((cells.row.clone(), cells.mark), step));
+            self.finest =
+                step.map(|step| FinestScore { written: (cells.row.clone(), cells.mark), step });
         }
         Some(value)
+    }
+
+    /// Notes which decimal mark a readable score proves. That is its last point or comma, unless
+    /// this character repeats, as in `1.234.567`. It then groups thousands, and proves the other.
+    fn observe_mark(&mut self, written: &str, is_time: bool) {
+        let Some(last) = written.rmatches(['.', ',']).next() else { return };
+        let groups_thousands = !is_time && written.matches(last).count() > 1;
+        let is_point = if groups_thousands { last == "," } else { last == "." };
+        if is_point {
+            self.has_point = true;
+        } else {
+            self.has_comma = true;
+        }
+    }
+
+    /// Notes a time that may end in hundredths. `written` is the score without a plus sign.
+    fn observe_hundredths(
+        &mut self,
+        cells: &Cells,
+        written: &str,
+        clock: Option<ClockTime<'_>>,
+        options: &Options,
+    ) {
+        // The value of such a time depends on the notation, which is not settled yet.
+        let unknown_value = 0;
+        // `1.21.45` has points, and the 88 of `1:21:88` is too large for seconds.
+        if let Some(clock) = clock
+            && (clock.is_dotted || !is_sexagesimal(clock.last))
+        {
+            self.unclear_times.add(cells, unknown_value);
+            self.shown.add(cells, unknown_value);
+            self.has_dotted_times |= clock.is_dotted;
+        }
+        // A time of two parts, such as `12:88`.
+        if let Some((seconds, last)) = two_parts(written, ':')
+            && let (Ok(seconds), Ok(60..)) = (seconds.parse::<u8>(), last.parse::<u8>())
+        {
+            self.seconds_and_hundredths.add(cells, i128::from(seconds) * ONE);
+            if options.times == Some(Times::MinutesSecondsFraction) {
+                self.shown.add(cells, unknown_value);
+            }
+        }
     }
 
     /// Notes what `may_have_gaps`, `outliers` and `first_dwarfs_others` need to know of a score.
@@ -220,13 +249,13 @@ impl ColumnShapes {
 
     /// The row with the most decimals, which is the likeliest to need a scale or rounding.
     pub(crate) fn finest(&self) -> Option<&(BadRow, Option<DecimalMark>)> {
-        self.finest.as_ref().map(|(score, _)| score)
+        self.finest.as_ref().map(|finest| &finest.written)
     }
 
     /// The scale that the `finest` score needs. `None` if there is no fraction, or if its decimals
     /// do not end, as those of a third do not.
     pub(crate) fn finest_scale(&self) -> Option<Scale> {
-        let (_, step) = self.finest.as_ref()?;
+        let step = self.finest.as_ref()?.step;
         (0..9).map(Scale).find(|scale| scale.factor() * step == number::ONE)
     }
 
@@ -253,8 +282,8 @@ impl ColumnShapes {
 
     /// Whether the commas in cells such as `12,500` separate thousands. There are two signs:
     ///
-    /// - A trailing zero. A spreadsheet writes the fraction `12,500` only if it gives all scores
-    ///   three decimals. Thousandths are then the only unit that fits, and give the same integers.
+    /// - A trailing zero. If `12,500` is a fraction, the spreadsheet gives all scores three
+    ///   decimals. The scores then count in thousandths, which gives 12500 as well.
     /// - The size of the whole numbers. Beside a score of 950, `12,444` means thousands. Beside a
     ///   score of 13, it may well be a fraction.
     fn commas_group_thousands(&self) -> bool {
@@ -309,8 +338,8 @@ impl ColumnShapes {
             }
             _ => false,
         };
-        // The first import has applied `--times` to the rows that it refused, so their times are
-        // read as they stand. Only `h:m` does no harm if it is applied a second time.
+        // In a list of refused rows, the earlier import has already applied `--times`, so the times
+        // are read as they stand. `h:m` is the exception, since applying it twice does no harm.
         let is_applied = self.is_excerpt && options.times != Some(Times::HoursMinutes);
         let seconds_min = if self.may_lack_minutes() {
             Some(self.seconds_and_hundredths.min / TIMES_RATIO_MAX)
@@ -330,6 +359,7 @@ impl ColumnShapes {
             has_times: self.has_times(),
             has_dotted_times: self.has_dotted_times,
             has_signs: self.has_negative || self.with_plus.occurs(),
+            // Up to this length, a time such as `1:02:00` is believed to have real hours.
             real_time_max: self.exact_times.max * if outliers_are_numbers { 4 } else { 2 },
             seconds_min,
             numbers_are_clocks: numbers_are_clocks && !outliers_are_gaps,
@@ -357,10 +387,11 @@ impl ColumnShapes {
     /// Whether the first time is far longer than the rising times below it, and is not their total.
     /// The standings of a cycling tour look so: the winner's time, and then gaps without a sign.
     const fn first_dwarfs_others(&self) -> bool {
+        let sum_of_others = self.sum - self.first;
         self.unsigned.count > 2
             && !self.falls
             && self.first > TIMES_RATIO_MAX * self.latest
-            && self.sum != 2 * self.first
+            && self.first != sum_of_others
     }
 
     /// The largest score with at most so many colons, which must be 0 or 1.
@@ -421,6 +452,7 @@ impl ColumnShapes {
         // A round time above this length is suspected to be a typed `18:42` that a spreadsheet has
         // made `18:42:00`. The longest exact time is the measure, and is 0 if there is none.
         let plausible_max = match self.exact_times.max {
+            // The sheet shows `18:42:00` as `18:42`, so every round time is suspect.
             _ if self.hides_seconds => 0,
             0 if self.has_time_cells || self.round_times.count > 2 => HOUR,
             0 => 10 * HOUR,
@@ -446,7 +478,7 @@ impl ColumnShapes {
     /// number may be a shown or a stored score, so only the user can give its scale.
     ///
     /// `is_export` says that the file has the header of an export, which has stored scores. A
-    /// `Scale` holds its number of decimals, so `.0 == 0` is `--scale 1`.
+    /// scale without decimals is `--scale 1`.
     pub(crate) fn scale(
         &self,
         options: &Options,
@@ -457,10 +489,10 @@ impl ColumnShapes {
         match options.scale {
             Some(given) if given == board => Ok(Some(given)),
             // The file has stored scores, which cannot be written as times.
-            Some(given) if given.0 == 0 && !self.has_times() => Ok(Some(given)),
+            Some(given) if given.decimals() == 0 && !self.has_times() => Ok(Some(given)),
             // The stored scores of a board with fewer decimals, or the refused rows among them.
-            Some(given) if may_be_stored && given.0 < board.0 => Ok(Some(given)),
-            None if board.0 == 0 => Ok(Some(board)),
+            Some(given) if may_be_stored && given.decimals() < board.decimals() => Ok(Some(given)),
+            None if board.decimals() == 0 => Ok(Some(board)),
             None if self.whole.occurs() => self.ask_scale(board),
             None if self.shown.occurs() => Ok(Some(board)),
             // No score has a unit: all are 0, or unreadable.
@@ -476,7 +508,7 @@ impl ColumnShapes {
                 let why = format!(
                     "the scale does not fit this board: use --scale {board} if the scores are as \
                      it shows them{}",
-                    if board.0 == 0 || self.has_times() { "" } else { stored }
+                    if board.decimals() == 0 || self.has_times() { "" } else { stored }
                 );
                 fatal_error(self.whole.line.max(self.shown.line).max(1), why)
             }
@@ -488,7 +520,7 @@ impl ColumnShapes {
     /// can write the header of an export, so that scale may be a mistake.
     pub(crate) fn scale_notice(&self, options: &Options) -> Option<String> {
         let (given, board) = options.scale.zip(options.board_scale)?;
-        if given.0 == 0 || given.0 >= board.0 || !self.whole.occurs() {
+        if given.decimals() == 0 || given.decimals() >= board.decimals() || !self.whole.occurs() {
             return None;
         }
 

@@ -38,8 +38,8 @@ pub(super) fn typed(value: &DataRef<'_>, format: &str) -> Cell {
                 let first = tokens(format).into_iter().next();
                 let is_gap =
                     days >= 0.0 && matches!(first, Some(Token::Code('+') | Token::Literal('+')));
-                // `spell` takes billionths of a second, and with `true` writes them as `h:mm:ss`.
-                let time = spell(i128::from(microseconds) * 1000, true);
+                let (billionths, is_time) = (i128::from(microseconds) * 1000, true);
+                let time = spell(billionths, is_time);
                 (if is_gap { format!("+{time}") } else { time }, kind)
             } else {
                 ("a date".to_owned(), CellKind::Other)
@@ -72,8 +72,8 @@ fn number(value: f64, format: &str) -> (String, CellKind) {
     if name.contains(':') && name.chars().all(|it| it.is_ascii_digit() || ":.,".contains(it)) {
         return (name, CellKind::Text);
     }
-    // A number that is shown as `41.00` keeps a decimal. On a board with decimals, a bare 41 could
-    // also mean the integer that the board stores for 0.41.
+    // A number that is shown as `41.00` is written as `41.0`. A bare `41` would be ambiguous on a
+    // board with decimals, where it may also mean the integer that is stored for 0.41.
     let text = if has_code(format, ".") && !has_code(format, "e") { digits + ".0" } else { digits };
     let as_name = (name != text).then(|| name.into());
     (text, CellKind::Number { as_name })

@@ -43,8 +43,9 @@ impl Structure {
 
         // The workbook's part has the settings for calculation, and the id of the link to the
         // sheet.
+        let root = "";
         let (_, workbook) =
-            package.links("", "officeDocument")?.pop_first().ok_or("it has no sheets")?;
+            package.links(root, "officeDocument")?.pop_first().ok_or("it has no sheets")?;
         package.scan(&workbook, &mut |node| match node {
             XmlNode::Start("calcPr", _) => {
                 let is_stale = node.attribute("calcOnSave").is_some() && !node.is_set("calcOnSave");
@@ -144,7 +145,7 @@ impl Structure {
                 self.formulas.insert((row, column), aggregates);
             }
             XmlNode::Start("mergeCell", _) => {
-                self.merged.extend(range(node).map(|(first, last)| (first, last.0)));
+                self.merged.extend(range(node).map(|(first, (last_row, _))| (first, last_row)));
             }
             _ => {}
         })
@@ -156,8 +157,11 @@ impl Structure {
     fn aggregates(&self, formula: &str, (row, column): CellPosition) -> bool {
         let words = formula.split(|c: char| !c.is_ascii_alphanumeric() && c != '$');
         let cells: BTreeSet<_> = words.filter_map(position).collect();
-        let of_column = cells.len() > 1 && cells.iter().all(|it| it.1 == column);
-        let of_totals = cells.iter().all(|it| it.0 == row && self.is_aggregate(*it));
+        let of_column =
+            cells.len() > 1 && cells.iter().all(|(_, its_column)| *its_column == column);
+        let of_totals = cells.iter().all(|&(its_row, its_column)| {
+            its_row == row && self.is_aggregate((its_row, its_column))
+        });
         !formula.contains('!') && !cells.is_empty() && (of_column || of_totals)
     }
 
@@ -180,12 +184,16 @@ impl Structure {
 
     /// Whether the cell has a formula that sums up other rows, or is in the totals row of a table.
     pub(super) fn is_aggregate(&self, at: CellPosition) -> bool {
-        let totals = self.totals.range((at.0, 0)..=at).next_back();
-        self.formulas.get(&at) == Some(&true) || totals.is_some_and(|(_, last)| at.1 <= *last)
+        let (row, column) = at;
+        let nearest_totals = self.totals.range((row, 0)..=at).next_back();
+        let is_in_totals_row =
+            nearest_totals.is_some_and(|(_, last_column)| column <= *last_column);
+        self.formulas.get(&at) == Some(&true) || is_in_totals_row
     }
 
     pub(super) fn last_merged_row(&self, at: CellPosition) -> u32 {
-        self.merged.get(&at).copied().unwrap_or(at.0)
+        let (row, _) = at;
+        self.merged.get(&at).copied().unwrap_or(row)
     }
 }
 
@@ -203,5 +211,6 @@ fn position(name: &str) -> Option<CellPosition> {
         Some(26 * column + letter.to_digit(36)? - 9).filter(|it| *it <= COLUMNS_MAX)
     })?;
     let row = digits.parse::<u32>().ok().filter(|it| *it <= ROWS_MAX)?;
-    row.checked_sub(1).zip(column.checked_sub(1))
+    // A name counts from 1, and a position from 0.
+    Some((row.checked_sub(1)?, column.checked_sub(1)?))
 }
