@@ -1,5 +1,5 @@
 //! Conversion between the wire format and raft-core's types. Encoding always succeeds. Decoding
-//! checks every field, and never panics: the size of a frame was limited before it was decoded.
+//! checks every field, and never panics. The transport has limited the size of a frame already.
 //!
 //! Only the format is checked here. raft-core checks whether a message makes sense.
 //!
@@ -363,8 +363,8 @@ impl From<GroupMembers> for wire::GroupMembers {
     fn from(members: GroupMembers) -> Self {
         let GroupMembers { group, membership, index, cluster, is_empty } = members;
         let mut membership = wire::Membership::from(membership);
-        // The membership may have a cluster id that will never be committed. Send the committed id
-        // instead, or none.
+        // `cluster` is the cluster id only if that is committed. It replaces the id in the
+        // membership, which may never be committed.
         membership.cluster = cluster.map_or_default(|it| directory_id_to_wire(it.get()));
         let membership = Some(membership);
         Self { group: group.0, membership, membership_index: index.0, is_empty }
@@ -414,14 +414,16 @@ impl TryFrom<wire::Membership> for Membership {
         )
         .map_err(|_| Malformed::Membership)?;
         let cluster = if cluster.is_empty() { None } else { decode_directory_id(&cluster)? };
-        let mut named = Vec::new();
+        let mut member_directories = Vec::new();
         for wire::MemberDirectory { node, directory } in directories {
             let directory = decode_directory_id(&directory)?;
+            // An entry in which either id is zero is skipped.
             if let (Some(id), Some(directory)) = (NodeId::new(node), directory) {
-                named.push((id, directory));
+                member_directories.push((id, directory));
             }
         }
-        Ok(members.named(cluster, named))
+        // `named` adds the cluster id, and the id of each member's data directory.
+        Ok(members.named(cluster, member_directories))
     }
 }
 

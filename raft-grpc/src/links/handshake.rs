@@ -10,7 +10,9 @@
 //! A *host* is a node that runs many Raft groups over shared connections. Any other node runs a
 //! single group.
 //!
-//! The rules of admission are a table in raft-core's `admission.rs`. The comments cite its rows.
+//! raft-core's `Admission` compares the logs of the two nodes. Two of its refusals matter here:
+//! `NonMember`, and `Unverified` for a member whose directory the log does not name. A node
+//! *verifies* such a peer by calling the member's address, and finding the peer there.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,7 +48,7 @@ use version::{NEWEST_VERSION, OLDEST_VERSION};
 
 /// How long a removed node keeps its streams. A leader that was removed asks another node to take
 /// over, and that message may arrive after the removal is committed here.
-const GOAWAY: Duration = Duration::from_secs(1);
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
 /// How long an attempt to connect waits for the first address of a name. A later attempt gets the
 /// answer of a slower look-up.
@@ -87,7 +89,7 @@ pub(crate) struct LocalNode {
     changes: watch::Sender<()>,
     /// The groups that this node was started to bootstrap, but that turned out to exist with this
     /// node as a learner. Each comes with the peer that has reported this.
-    added_by: Mutex<BTreeMap<GroupId, NodeId>>,
+    joining_groups: Mutex<BTreeMap<GroupId, NodeId>>,
     /// What peers have said about their logs and addresses, even if they were refused.
     pub(crate) peer_reports: PeerReports,
 }
@@ -103,14 +105,15 @@ pub(crate) struct Peer {
     pub(crate) keepalive: Option<Duration>,
     /// Signals that the peer's admission has to be checked again.
     changes: watch::Receiver<()>,
-    /// Whether this node has opened the connection.
-    was_called: bool,
+    direction: Direction,
 }
 
-/// Who has opened a stream: the peer, or this node, which has then found the peer at its address.
-#[derive(Clone, Copy)]
+/// Who has opened a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Direction {
+    /// The peer has called this node.
     Inbound,
+    /// This node has called, and so has found the peer at its address.
     Outbound,
 }
 
@@ -175,7 +178,7 @@ impl LocalNode {
                 DirectoryId::new(directory_id),
             ))),
             changes: watch::Sender::new(()),
-            added_by: Mutex::default(),
+            joining_groups: Mutex::default(),
             peer_reports: PeerReports::default(),
         }
     }
@@ -332,7 +335,10 @@ impl LocalNode {
         peer: NodeId,
         members: &[wire::Member],
     ) -> Result<(), HandshakeRefusal> {
-        let metadata = members.iter().find(|it| it.node == peer.get()).map_or("", |it| &it.note);
+        let metadata = match members.iter().find(|it| it.node == peer.get()) {
+            Some(wire::Member { note: metadata, .. }) => metadata.as_str(),
+            None => "",
+        };
         let is_announced = |word: &&String| metadata.split(' ').any(|it| it == *word);
         let Some(word) = self.incompatible_metadata.iter().find(is_announced) else {
             return Ok(());
@@ -359,7 +365,7 @@ impl LocalNode {
         groups.sort_by_key(|it| it.group);
         self.record_reports(id, &groups);
 
-        // The index is 0 if no log of the peer names its directory.
+        // The index since which the peer's own logs name its directory, or 0 if none does.
         let naming_logs = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = naming_logs.map(|it| it.index).max().unwrap_or_default();
         let process = PeerProcess { id, directory, boot_id, member_since };
@@ -369,7 +375,7 @@ impl LocalNode {
             hello,
             version,
             keepalive: None,
-            was_called: false,
+            direction: Direction::Inbound,
             changes: self.changes.subscribe(),
         })
     }
@@ -390,8 +396,8 @@ impl LocalNode {
             let was_member = process.member_since.0 > 0;
             let mut refusal = HandshakeRefusal::not_admitted(&why, id, was_member);
             // The peer has a member's id, but another directory and another cluster: it has
-            // bootstrapped that cluster in place of the member. The reason `OtherDirectory` makes
-            // it stop.
+            // bootstrapped a second cluster in place of the member. Such a peer stops when it is
+            // refused as `OtherDirectory`.
             if refusal.reason == RefusalReason::OtherCluster
                 && !admission.matches_identity(id, process.directory)
             {
@@ -400,7 +406,7 @@ impl LocalNode {
             return Err(refusal);
         }
 
-        // Row 12: a learner with this id is being added, but the peer's log is from before that. So
+        // A learner with this id is being added, but the peer's log is from before that. So
         // the peer may be a removed node whose id was given to a new one. Only an operator can
         // tell, by giving the learner's address to this node.
         if admission.is_former_member(hello) && self.book.operator_address(id).is_none() {
@@ -432,16 +438,16 @@ impl LocalNode {
         // peer's messages for itself (see `updates.rs`).
         let was_found_at_address = met.is_some() && met == hello.directory;
         match (direction, admission.admit_to_any_group(hello, met)) {
-            // Row 2 refuses a voter that was restored from the wrong backup, has deleted that
-            // group, and wants to join. But the log can name its directory only while it is
-            // connected. So it is admitted once this host has found it at its address.
+            // After a restore from a backup, raft-core refuses a voter without a cluster id as a
+            // non-member. That includes a voter that has deleted a wrongly restored group in order
+            // to join. It must be connected before the log can name its directory, so admit it.
             (Direction::Inbound, Err(AdmissionError::NonMember))
                 if was_found_at_address && admission.is_member(hello.from) =>
             {
                 Ok(())
             }
-            // This call has found the peer at its address, which verifies it. A non-member passes
-            // because this host's own request may just have removed it.
+            // The call itself verifies the peer. And a callee may be a non-member only because this
+            // host's request has just removed it.
             (Direction::Outbound, Err(AdmissionError::Unverified | AdmissionError::NonMember)) => {
                 Ok(())
             }
@@ -457,7 +463,7 @@ impl LocalNode {
             let admitted = self.check_admission(&peer, Direction::Inbound);
             if admitted.is_err_and(|why| why.reason == RefusalReason::NonMember) {
                 // The peer was removed. Give its last messages time to arrive.
-                let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
+                let _ = tokio::time::timeout(REMOVAL_GRACE, peer.changes.changed()).await;
             }
             if let Err(why) = self.check_admission(&peer, Direction::Inbound) {
                 return why;
@@ -467,7 +473,8 @@ impl LocalNode {
             // member's directory, so end the stream to get a new one. A host records directories
             // only when it calls, so ending an inbound stream would not help there.
             let id = peer.process.id;
-            let handshake_records_directory = peer.was_called || !self.is_host();
+            let handshake_records_directory =
+                peer.direction == Direction::Outbound || !self.is_host();
             if handshake_records_directory && self.is_member_without_directory(id) {
                 let was_member = false;
                 return HandshakeRefusal::not_admitted(&AdmissionError::Unverified, id, was_member);
@@ -495,22 +502,23 @@ impl LocalNode {
     ) {
         self.book.merge_hello(hello.from, members);
         let mut admission = self.lock_admission();
-        // Row 11: a recorded directory verifies the peer for all groups. A host admits a caller if
+        // A recorded directory verifies the peer for all groups. A host admits a caller if
         // a single group does, which proves nothing to the other groups. So a host records a
         // directory only when it has found the peer at its address.
-        let is_verified = !self.is_host() || matches!(direction, Direction::Outbound);
+        let is_verified = !self.is_host() || direction == Direction::Outbound;
         if is_verified && admission.is_member(hello.from) {
             self.book.record_directory(hello.from, hello.directory);
         }
 
         if self.is_host() {
-            return; // A host learns by inquiries that a group exists (see `inquiry.rs`).
+            return; // A host asks the other hosts whether a group exists (see `inquiry.rs`).
         }
         let has_this_node_as_learner = |it: &&GroupMembers| {
             it.membership.contains(self.id) && !it.membership.is_voter(self.id)
         };
         for GroupMembers { group, .. } in hello.groups.iter().filter(has_this_node_as_learner) {
-            if admission.is_founder_of(*group) {
+            let would_bootstrap = admission.is_founder_of(*group);
+            if would_bootstrap {
                 admission.mark_joined(*group);
                 self.lock_joining_groups().insert(*group, hello.from);
             }
@@ -519,7 +527,7 @@ impl LocalNode {
 
     /// The groups that `record_peer` has marked as joined, each with the peer that has reported it.
     pub(crate) fn lock_joining_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
-        self.added_by.lock().unwrap_or_else(PoisonError::into_inner)
+        self.joining_groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that the node that answered is the one that this node called.
@@ -529,8 +537,9 @@ impl LocalNode {
         meant: NodeId,
     ) -> Result<Peer, HandshakeRefusal> {
         let welcome = welcome.ok_or_else(HandshakeRefusal::no_hello)?;
-        // A `Welcome` has a single version. The 0 stands for the missing lower end of a range.
-        let version = negotiate_version(0, welcome.protocol_version)?;
+        // A `Welcome` has a single version instead of a range.
+        let (oldest, newest) = (welcome.protocol_version, welcome.protocol_version);
+        let version = negotiate_version(oldest, newest)?;
         let reached = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, reached)?;
         self.check_metadata(reached, &welcome.members)?;
@@ -544,7 +553,7 @@ impl LocalNode {
             0 => None,
             millis => Some(Duration::from_millis(millis)),
         };
-        Ok(Peer { keepalive, was_called: true, ..peer })
+        Ok(Peer { keepalive, direction: Direction::Outbound, ..peer })
     }
 }
 

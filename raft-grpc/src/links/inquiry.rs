@@ -60,6 +60,7 @@ pub(crate) struct Inquiries {
     /// The log that all groups of this host share. `None` after a shutdown, and on a node that is
     /// no host.
     log: Mutex<Option<SharedLog>>,
+    /// Whether this host has ever joined a group, instead of bootstrapping it.
     has_joined: AtomicBool,
     state: Mutex<InquiryState>,
     tasks: TaskTracker,
@@ -86,6 +87,26 @@ struct OpenInquiry {
 }
 
 impl OpenInquiry {
+    /// The earlier answers of `host`, merged with what it has just `told` about the group.
+    /// `witness` is what its reply says about the host itself, or `None` if the request has failed.
+    fn merged_answer(
+        &self,
+        host: NodeId,
+        told: GroupAnswer,
+        witness: Option<Witness>,
+    ) -> HostAnswer {
+        let before = self.answers.get(&host);
+        let members = if told.state == GroupState::Unreachable {
+            // A failed request does not erase the members that the host reported earlier.
+            before.and_then(|it| it.members.clone())
+        } else {
+            told.members
+        };
+        let answer = before.cloned().unwrap_or_default();
+        let answer = answer.updated(told.state, witness, &self.initial_members);
+        HostAnswer { bound: told.bound, members, ..answer }
+    }
+
     /// Stores the answer to a request that was sent at `asked_at`. Returns whether the host is a
     /// participant that has arrived with this answer.
     ///
@@ -117,7 +138,7 @@ pub(crate) struct Inquiry {
 }
 
 impl Inquiries {
-    /// A host passes its `log`, together with the first value of `has_joined`.
+    /// A host passes its `log`, and whether it has ever joined a group. Other nodes pass `None`.
     pub(crate) fn new(
         identity: &Arc<LocalNode>,
         groups: &Arc<GroupEndpoints>,
@@ -229,6 +250,7 @@ impl Inquiries {
         match admission.group_members(group) {
             // The group runs with an empty log, and is to be bootstrapped.
             Some(it) if it.is_empty => Some((WireState::Founding, Some(it.membership))),
+            // The group runs, and its log has had entries.
             Some(_) if admission.has_history(group) => {
                 Some((WireState::Exists, admission.membership(group).cloned()))
             }
@@ -262,10 +284,9 @@ impl Inquiries {
     /// Waits until a majority of a group confirms that the group has removed this host. Returns the
     /// highest term and the highest last entry among the members that confirm it.
     ///
-    /// This serves a host that has deleted its log of the group, and has lost the record of its
-    /// votes and acknowledgements there. After the removal, only a stale leader or candidate can
-    /// count this host as a member. The result is an upper bound for the votes and acknowledgements
-    /// that still matter.
+    /// A host calls this if it has deleted its log of the group, and no longer knows its votes and
+    /// acknowledgements there. The result is an upper bound for those that still matter: after the
+    /// removal, only a stale leader or candidate can count this host as a member.
     pub(crate) async fn confirm_removal(
         self: &Arc<Self>,
         group: GroupId,
@@ -308,6 +329,7 @@ impl Inquiries {
             // A host that has answered from two data directories cannot become a participant.
             Some(answer) if answer.is_replaced => false,
             Some(answer) => {
+                // The call shows that an absent participant is back.
                 let has_returned = answer.is_participant && answer.presence == Presence::Absent;
                 has_returned || !matches!(answer.state, GroupState::Bootstrapping(_))
             }
@@ -368,6 +390,7 @@ impl Inquiries {
             None => {
                 let identity = &self.identity;
                 let address = identity.address_of(host, failures);
+                // A host that is not in the address book may have given its address when it called.
                 let address = address.or_else(|| identity.peer_reports.callers().remove(&host));
                 let address = address.ok_or(LinkError::NoAddress)?;
                 connect_to(identity, host, &address, KEEPALIVE_TIMEOUT).await?
@@ -395,12 +418,15 @@ impl Inquiries {
         asked_at: Instant,
         reply: Result<wire::InquiryReply, LinkError>,
     ) {
-        // A reply leaves out the groups of which the host has nothing to report. A malformed reply
-        // counts as a failed request.
-        let (witness, mut listed, state_if_unlisted) = match reply.map(|reply| self.decode(reply)) {
-            Ok(Some((witness, listed))) => (Some(witness), listed, GroupState::Never),
-            Ok(None) | Err(_) => (None, BTreeMap::new(), GroupState::Unreachable),
+        // A malformed reply counts as a failed request.
+        let (witness, mut listed) = match reply.map(|reply| self.decode(reply)) {
+            Ok(Some((witness, listed))) => (Some(witness), listed),
+            Ok(None) | Err(_) => (None, BTreeMap::new()),
         };
+        // A reply leaves out the groups of which the host has nothing to report.
+        let has_replied = witness.is_some();
+        let state_if_unlisted =
+            if has_replied { GroupState::Never } else { GroupState::Unreachable };
 
         for &(group, number) in asked {
             let mut state = lock(&self.state);
@@ -415,17 +441,8 @@ impl Inquiries {
                 bound: None,
                 members: None,
             });
-            let before = open.answers.get(&host);
-            let members = if told.state == GroupState::Unreachable {
-                // A failed request does not erase the members that the host reported earlier.
-                before.and_then(|it| it.members.clone())
-            } else {
-                told.members
-            };
-            let answer = before.cloned().unwrap_or_default();
-            let answer = answer.updated(told.state, witness, &open.initial_members);
-            let answer = HostAnswer { bound: told.bound, members, ..answer };
-            if before == Some(&answer) {
+            let answer = open.merged_answer(host, told, witness);
+            if open.answers.get(&host) == Some(&answer) {
                 continue;
             }
 
@@ -472,6 +489,7 @@ impl GroupAnswer {
             WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
         };
         let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
+        // On the wire, zeros stand for no bound.
         let bound = match told.term {
             0 => None,
             term => Some((Term(term), last)),

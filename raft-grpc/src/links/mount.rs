@@ -26,8 +26,9 @@ use crate::links::wire::raft_server::RaftServer;
 /// [The guide](crate::guide#your-own-server-network-or-disk) has an example with axum.
 /// With tonic, it is `Server::builder().add_service(raft)`. The server must speak HTTP/2, set
 /// `TCP_NODELAY`, and put no limit on the time or the length of these requests.
-/// A link carries at most one HTTP/2 window in each round trip, so for distant peers set the windows
-/// of streams and connections to 32 MiB. Any caller can then make the server buffer as much.
+///
+/// A link carries at most one HTTP/2 window in each round trip, so for distant peers set the
+/// windows of streams and connections to 32 MiB. Any caller can then make the server buffer 32 MiB.
 /// [`PeerLink::stalled`](crate::PeerLink::stalled) is never set for a mounted peer.
 ///
 /// [`Host`](crate::Host)s notice by themselves that a peer has lost its power. For a node of
@@ -97,8 +98,8 @@ where
         let extensions = request.extensions_mut();
         let address = extensions.get().and_then(TcpConnectInfo::remote_addr);
         let names = extensions.get().map(|PeerCertificate(names)| Arc::clone(names));
-        // Only this library's own listener sees the bytes of a connection arrive, so there is no
-        // flag for that here, and no limit on them.
+        // This service does not see the bytes of the connection arrive. So it cannot note their
+        // arrival (`has_read`), or limit them until the caller is admitted (`allowance`).
         extensions.insert(Remote { address, names, has_read: None, allowance: None });
         with_simulated_date(server.call(request))
     }

@@ -36,7 +36,7 @@ const REQUEST_BYTES_MAX: usize = 4 << 10;
 
 /// The services with a health status: the whole server, which has no name, and the Raft service.
 /// Both have the same status.
-const HEALTHY_SERVICES: [&str; 2] = ["", RaftServer::<PeerService>::NAME];
+const SERVICES_WITH_HEALTH: [&str; 2] = ["", RaftServer::<PeerService>::NAME];
 
 /// The services of one port. Cheap to clone; each connection gets a clone.
 #[derive(Clone)]
@@ -99,7 +99,7 @@ type ReflectionHandler = Box<
 >;
 
 async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
-    for service in HEALTHY_SERVICES {
+    for service in SERVICES_WITH_HEALTH {
         reporter.set_service_status(service, status).await;
     }
 }
@@ -114,7 +114,7 @@ async fn report_shutdown(
     stop.run_until_cancelled(draining.cancelled()).await;
     set_health(&reporter, ServingStatus::NotServing).await;
     stop.cancelled().await;
-    for service in HEALTHY_SERVICES {
+    for service in SERVICES_WITH_HEALTH {
         reporter.clear_service_status(service).await;
     }
 }
@@ -129,9 +129,9 @@ impl Call<http::Request<Body>> for PortServices {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        // Until a caller has passed the Raft handshake, its connection has an allowance of bytes.
-        // The allowance is renewed only while no request is open, because an open request may have
-        // unread bytes in a buffer. `count_as_open` returns a guard that marks one as open.
+        // Until a caller has passed the Raft handshake, its connection may send only an *allowance*
+        // of bytes. The count begins anew only while no request is open, because an open request
+        // may have unread bytes in a buffer. A guard from `count_as_open` keeps a request open.
         let allowance = request.extensions().get::<Remote>().and_then(|it| it.allowance.clone());
         let count_as_open = || allowance.clone().map(Allowance::open_request);
         let until_stopped = |body| CancellableBody {

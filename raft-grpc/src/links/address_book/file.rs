@@ -9,12 +9,14 @@ use raft_env::durable::Draft;
 
 pub(super) const FILE: &str = "ADDRESSES";
 const TEMPORARY: &str = "ADDRESSES.tmp";
+/// The permissions of the file.
+const OWNER_ONLY: u32 = 0o600;
 
-/// The file in the data directory, or on the [`Disk`] that a program has given in place of that
-/// directory. A real directory is not opened as a `Disk`, because that would keep it locked for as
-/// long as a handle of the node exists.
+/// The file in the data directory, or on the [`Disk`] that a program has given in its place.
 pub(crate) struct AddressFile {
     dir: PathBuf,
+    /// `None` for a real directory: an open `Disk` would keep that directory locked for as long as
+    /// a handle of the node exists.
     disk: Option<Arc<dyn Disk>>,
 }
 
@@ -43,7 +45,7 @@ impl AddressFile {
     pub(super) fn write(&self, text: &str) -> io::Result<()> {
         let draft = match &self.disk {
             Some(disk) => Draft::create_on(disk.as_ref(), TEMPORARY, FILE),
-            None => Draft::create(&self.dir.join(TEMPORARY), &self.path(), 0o600),
+            None => Draft::create(&self.dir.join(TEMPORARY), &self.path(), OWNER_ONLY),
         };
         draft?.publish_with(text.as_bytes())
     }

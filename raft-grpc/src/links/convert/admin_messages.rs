@@ -1,5 +1,8 @@
 //! Conversion of admin requests and their results, for forwarding to the leader. On the wire, an
 //! admin request is called an *order*.
+//!
+//! A change of members may have a log index `as_of`. The leader then refuses the change if the
+//! members have changed after that index.
 
 use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
 
@@ -21,13 +24,13 @@ pub(crate) fn admin_request_to_wire(wanted: &LeaderRequest) -> Order {
     match wanted {
         LeaderRequest::Change(MembershipEdit::AddLearner { id, address, metadata }) => {
             let (address, metadata) = (address.clone(), metadata.clone());
+            // An address has a version above 0 only if its node has announced it.
             let member = wire::Member { node: id.get(), address, note: metadata, version: 0 };
             Order::AddMember(AddMember { member: Some(member) })
         }
         LeaderRequest::Change(MembershipEdit::Promote(id)) => Order::Promote(id.get()),
-        // The index after which the members must not have changed travels beside the order, in
-        // `OrderRequest.as_of`.
-        LeaderRequest::Change(MembershipEdit::Remove(id, _)) => Order::RemoveMember(id.get()),
+        // The `as_of` of a removal travels beside the order, in `OrderRequest.as_of`.
+        LeaderRequest::Change(MembershipEdit::Remove(id, _as_of)) => Order::RemoveMember(id.get()),
         LeaderRequest::Change(MembershipEdit::SetVoters(ids, as_of)) => {
             let nodes = ids.iter().map(|id| id.get()).collect();
             match as_of {
@@ -54,11 +57,11 @@ pub(crate) fn admin_request_from_wire(order: Option<Order>) -> Result<LeaderRequ
             id,
             "OrderRequest.promote",
         )?)),
-        // The caller adds the index from `OrderRequest.as_of`.
-        Order::RemoveMember(id) => LeaderRequest::Change(MembershipEdit::Remove(
-            decode_node_id(id, "OrderRequest.remove_member")?,
-            None,
-        )),
+        Order::RemoveMember(id) => {
+            let id = decode_node_id(id, "OrderRequest.remove_member")?;
+            let as_of = None; // The caller adds it from `OrderRequest.as_of`.
+            LeaderRequest::Change(MembershipEdit::Remove(id, as_of))
+        }
         Order::SetVoters(SetVoters { nodes }) => set_voters_from_wire(nodes, None)?,
         Order::SetVotersAsOf(SetVotersAsOf { nodes, index }) => {
             set_voters_from_wire(nodes, Some(LogIndex(index)))?
@@ -127,15 +130,19 @@ fn refusal_to_wire(why: &OrderError) -> Refusal {
         OrderError::DidNotTakeOver(id) => about(Reason::DidNotTakeOver, id),
         OrderError::NotCaughtUp { id, lag } => {
             let refusal = about(Reason::NotCaughtUp, id);
+            // The fields that are set tell the receiver in which way the node is behind.
             match lag {
+                // The node does not answer.
                 Lag::Silent => refusal,
+                // The node is not eligible to lead.
                 Lag::Unfit(reason) => Refusal { unfit: unfit_to_wire(reason), ..refusal },
                 Lag::Entries(missing) => Refusal { missing_entries: Some(missing), ..refusal },
                 Lag::Snapshot { held } => Refusal { snapshot_bytes_held: Some(held), ..refusal },
+                // The node has the log, but its state machine is behind.
                 Lag::Loading { applied, commit } => Refusal {
                     // A release that does not know `Loading` reads this as `Lag::Entries`.
                     missing_entries: Some(commit.0.saturating_sub(applied.0)),
-                    // With `Reason::NotCaughtUp`, these two fields hold log indexes.
+                    // The two counts of `WouldLoseQuorum` are reused here for log indexes.
                     ready: applied.0,
                     needed: commit.0,
                     ..refusal
@@ -219,7 +226,10 @@ fn refusal_from_wire(refusal: &Refusal) -> OrderError {
                     commit: LogIndex(refusal.needed),
                 },
                 (None, Some(missing)) => Lag::Entries(missing),
-                (None, None) => unfit_from_wire(refusal.unfit).map_or(Lag::Silent, Lag::Unfit),
+                (None, None) => match unfit_from_wire(refusal.unfit) {
+                    Some(reason) => Lag::Unfit(reason),
+                    None => Lag::Silent,
+                },
             };
             OrderError::NotCaughtUp { id, lag }
         }

@@ -1,4 +1,5 @@
-//! Conversion of the answers to forwarded proposals.
+//! Conversion of the answers to forwarded proposals. A failure is `NotLeader` if the follower may
+//! try another node. Otherwise it is `Final`: the command was `NotApplied`, or that is `Unknown`.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
@@ -55,7 +56,7 @@ fn unknown_to_wire(why: &Unknown) -> Outcome {
         Unknown::ResponseTooLarge { bytes, max } => {
             return Outcome::ResponseTooLarge(SizeLimit { bytes, max });
         }
-        // The wire has no values for the last two. All three leave the outcome unknown.
+        // The wire has no values for `Timeout` and `ConnectionLost`.
         Unknown::LeadershipLost | Unknown::Timeout | Unknown::ConnectionLost => {
             answer::Unknown::LeadershipLost
         }

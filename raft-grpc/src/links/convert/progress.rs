@@ -37,17 +37,18 @@ pub(super) fn unfit_to_wire(reason: Unfit) -> i32 {
         Unfit::StateMachine => wire::Unfit::StateMachine,
         Unfit::LargePackets => wire::Unfit::LargePackets,
         Unfit::Forwarding => wire::Unfit::Forwarding,
-        // The wire has no value for a slow disk.
+        // The wire has no value for a slow disk. A leader calls such a node lagging.
         Unfit::Lagging | Unfit::SlowDisk => wire::Unfit::Lagging,
-        // `NewConnections` needs no value of its own: no node reports it about itself, and no
-        // transfer of leadership is refused for it.
+        // `NewConnections` means that the leader cannot open a new connection to the node. It needs
+        // no value on the wire: only the leader knows it, and refuses no transfer for it.
         Unfit::Unreachable | Unfit::NewConnections => wire::Unfit::Unreachable,
         Unfit::Stopping => wire::Unfit::Stopping,
     })
 }
 
 pub(super) fn unfit_from_wire(reason: i32) -> Option<Unfit> {
-    // An unknown reason comes from a later release, and still means that the node is not eligible.
+    // An unknown reason comes from a later release. `Lagging` stands in for it, so that the node
+    // still counts as not eligible.
     match wire::Unfit::try_from(reason).unwrap_or(wire::Unfit::Lagging) {
         wire::Unfit::Unspecified => None,
         wire::Unfit::DiskFull => Some(Unfit::DiskFull),

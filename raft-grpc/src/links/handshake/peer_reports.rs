@@ -27,7 +27,7 @@ const PEER_LINEAGES_MAX: usize = 1 << 18;
 /// The most callers whose addresses are kept.
 const CALLERS_MAX: usize = 1024;
 
-/// The most predecessors that are compared with a cluster id. A few are enough, and each costs a
+/// The most predecessors that `reported_lineage` tries as the first leader of a log. Each costs a
 /// hash for every log.
 const PREDECESSORS_MAX: usize = 4;
 
@@ -54,7 +54,7 @@ pub(crate) struct PeerLineage {
 }
 
 impl PeerReports {
-    /// From now on, a new report wakes its group.
+    /// Sets the groups of this node. From then on, a new report wakes the group that it is about.
     pub(crate) fn wake_by(&self, groups: &Arc<GroupEndpoints>) {
         self.groups.get_or_init(|| Arc::downgrade(groups));
     }
@@ -77,8 +77,9 @@ impl PeerReports {
 
     /// Records the address that the caller `id` gives for itself among the `members` of its hello.
     pub(super) fn note_caller(&self, id: NodeId, members: &[wire::Member]) {
-        let entry =
-            members.iter().find(|it| it.node == id.get() && is_valid_contact(&it.address, ""));
+        let no_metadata = "";
+        let has_valid_address = |it: &wire::Member| is_valid_contact(&it.address, no_metadata);
+        let entry = members.iter().find(|it| it.node == id.get() && has_valid_address(it));
         let Some(entry) = entry else { return };
         let mut callers = lock(&self.callers);
         if callers.len() < CALLERS_MAX || callers.contains_key(&id) {
@@ -129,18 +130,18 @@ impl LocalNode {
         log: &GroupMembers,
         predecessors: &BTreeSet<DirectoryId>,
     ) -> Option<PeerLineage> {
-        let cluster = log.cluster.or(log.membership.cluster())?;
+        let committed_cluster = log.cluster;
+        let cluster = committed_cluster.or(log.membership.cluster())?;
         // A group that has moved to other nodes no longer records the predecessor. But its cluster
         // id was derived from the directory of its first leader, which may be a predecessor.
         let has_bootstrapped =
             |it: &DirectoryId| cluster_id_of(it.get(), log.group) == Some(cluster);
         let has_predecessor = self.predecessor_in(log).is_some()
             || predecessors.iter().take(PREDECESSORS_MAX).any(has_bootstrapped);
-        // The log has a committed cluster id, and this node's id without a directory.
-        let is_listed = log.cluster.is_some()
+        let is_listed_without_directory = committed_cluster.is_some()
             && log.membership.contains(self.id)
             && log.membership.directory(self.id).is_none();
-        if has_predecessor || is_listed {
+        if has_predecessor || is_listed_without_directory {
             Some(PeerLineage { by, cluster, has_predecessor })
         } else {
             None

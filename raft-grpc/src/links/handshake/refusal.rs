@@ -58,7 +58,7 @@ pub(crate) enum RefusalReason {
     Replaced,
     /// The member with the peer's node id has another directory than the peer.
     OtherDirectory,
-    /// The refusing node itself was replaced: the peer's log means another node by its id.
+    /// The refusing node itself was replaced: in the peer's log, its id stands for another node.
     Displaced,
     /// The peer belongs to another cluster of the same name.
     OtherCluster,
@@ -120,7 +120,9 @@ impl HandshakeRefusal {
                  After a restore, restore the same backup there. If its data is lost, remove it \
                  from the cluster, start it to join, and add it again"
             )),
+            // The logs record different directories for the peer, and may be of different clusters.
             AdmissionError::Unrelated => RefusalReason::OtherDirectory.with(format!("{id}: {why}")),
+            // The peer's log is newer, so this node must catch up before it can judge the peer.
             AdmissionError::Lagging => RefusalReason::NotReady.with(format!("{id}: {why}")),
             // Here it is this node that was replaced, not the peer.
             AdmissionError::Replaced => RefusalReason::Displaced.with(format!("{id}: {why}")),
@@ -154,7 +156,8 @@ impl HandshakeRefusal {
 
         let known = ON_WIRE.iter().find(|(_, name)| sent == name);
         let named = known.map_or(RefusalReason::Other, |&(reason, _)| reason);
-        // If a flag says more than the name does, choose a known reason with the same effect.
+        // A later release may send a name that is unknown here. Its flags then select a known
+        // reason that has the same effect on the caller.
         let reason = if metadata.contains_key(OTHER_DIRECTORY) && !named.is_other_directory() {
             RefusalReason::OtherDirectory
         } else if metadata.contains_key(ABORTS_BOOTSTRAP) && !named.aborts_bootstrap() {

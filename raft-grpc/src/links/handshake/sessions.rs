@@ -15,9 +15,9 @@ use super::{HandshakeRefusal, Peer, RefusalReason};
 /// The process of each connected node.
 ///
 /// Two processes on copies of one directory could vote twice in a term, so the second is refused
-/// while the first is connected. If their directories differ, the process whose directory became a
-/// member later gets the node id. It has replaced the other process, by log entries that this node
-/// may still lack.
+/// while the first is connected. If their directories differ, the process that became a member
+/// later gets the node id. It has replaced the other member, even if this node's log does not show
+/// that yet.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     connected: Mutex<BTreeMap<NodeId, ConnectedProcess>>,
@@ -26,7 +26,7 @@ pub(crate) struct Sessions {
 #[derive(Debug)]
 struct ConnectedProcess {
     process: PeerProcess,
-    /// Shared by all sessions of the process, so it lives as long as any of its streams.
+    /// The `token` of the process's sessions. It lives as long as any of their streams is open.
     token: Weak<AtomicU64>,
 }
 
@@ -70,8 +70,7 @@ impl PeerProcess {
         (self.directory, self.boot_id) == (other.directory, other.boot_id)
     }
 
-    /// Checks that `other` may use the node id while this process is connected (row 13 of the table
-    /// in raft-core's `admission.rs`).
+    /// Checks that `other` may use the node id while this process is connected.
     fn check_replaceable_by(&self, other: &Self) -> Result<(), HandshakeRefusal> {
         let replaces = self.directory != other.directory && other.member_since > self.member_since;
         if self.is_same(other) || replaces {
@@ -86,7 +85,7 @@ impl PeerProcess {
 }
 
 impl Sessions {
-    /// Registers a new stream, and returns whether it is the first of its process.
+    /// Registers a new stream. Returns its session, and whether it is the first of its process.
     pub(crate) fn open(&self, peer: Peer) -> Result<(PeerSession, bool), HandshakeRefusal> {
         let process = peer.process;
         let mut connected = lock(&self.connected);
@@ -120,13 +119,13 @@ impl Sessions {
         }
     }
 
-    /// Checks that no other process has a better claim to this node id.
+    /// Checks that no other process has a better claim to the node id of `claimant`.
     pub(crate) fn check_node_id_conflict(
         &self,
-        other: &PeerProcess,
+        claimant: &PeerProcess,
     ) -> Result<(), HandshakeRefusal> {
-        match self.get(other.id) {
-            Some(known) => known.check_replaceable_by(other),
+        match self.get(claimant.id) {
+            Some(known) => known.check_replaceable_by(claimant),
             None => Ok(()),
         }
     }

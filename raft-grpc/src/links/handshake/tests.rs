@@ -195,7 +195,7 @@ async fn stream_of_removed_node_ends_after_grace_period() {
     let mut refused = std::pin::pin!(two.wait_for_revocation(stream.peer.clone()));
     commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
     two.on_membership(GROUP, &membership_with_ids(&[&one, &two]), LogIndex(5));
-    assert!(tokio::time::timeout(10 * GOAWAY, &mut refused).await.is_err(), "not committed");
+    assert!(tokio::time::timeout(10 * REMOVAL_GRACE, &mut refused).await.is_err(), "not committed");
     two.on_committed(GROUP, LogIndex(5));
     let again = two.add_directory_ids(
         GroupId(0),
@@ -209,7 +209,7 @@ async fn stream_of_removed_node_ends_after_grace_period() {
         (Err(RefusalReason::NonMember), false)
     );
     let begin = tokio::time::Instant::now();
-    assert_eq!((refused.await.reason, begin.elapsed()), (RefusalReason::NonMember, GOAWAY));
+    assert_eq!((refused.await.reason, begin.elapsed()), (RefusalReason::NonMember, REMOVAL_GRACE));
 }
 
 /// Node 2 was away while node 3 was replaced, and the old machine has connected first.

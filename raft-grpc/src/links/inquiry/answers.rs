@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{DirectoryId, LogPosition, Membership, NodeId, Term};
 
-/// A host's term, and the last entry of its log. They are upper bounds for what a removed member
-/// can have voted for or acknowledged, as far as that still matters.
+/// A host's term, and the last entry of its log. A removed member that has lost its own log takes
+/// them as upper bounds for those of its votes and acknowledgements that still matter.
 pub(super) type Bound = (Term, LogPosition);
 
 /// What a host has of a group.
@@ -67,7 +67,7 @@ pub(crate) struct HostAnswer {
     pub(crate) presence: Presence,
     /// Whether the host has answered from two different directories.
     pub(crate) is_replaced: bool,
-    /// From the last answer, if the host knew that the members in that answer are committed.
+    /// The bound in the last answer. A host sends one only if its members are committed.
     pub(crate) bound: Option<Bound>,
     /// The latest members in the host's log, if that log has entries. The group need not run there.
     pub(crate) members: Option<Membership>,
@@ -83,16 +83,17 @@ impl HostAnswer {
         initial_members: &Membership,
     ) -> Self {
         use GroupState::{Bootstrapping, Deleted, Exists, Never, Pending, Stopped, Unreachable};
-        let (witness, has_new_directory) = match (self.witness, witness) {
+        let has_new_directory = match (self.witness, witness) {
+            (Some(before), Some(latest)) => before.directory != latest.directory,
+            _ => false,
+        };
+        let witness = match (self.witness, witness) {
             (Some(before), Some(latest)) => {
                 let knows_predecessor = before.knows_predecessor || latest.knows_predecessor;
-                (
-                    Some(Witness { knows_predecessor, ..latest }),
-                    before.directory != latest.directory,
-                )
+                Some(Witness { knows_predecessor, ..latest })
             }
-            (before, None) => (before, false),
-            (None, latest) => (latest, false),
+            (before, None) => before,
+            (None, latest) => latest,
         };
         let is_replaced = self.is_replaced || has_new_directory;
 
@@ -113,8 +114,8 @@ impl HostAnswer {
             // That the group exists or was deleted is never forgotten, and a failed request erases
             // nothing.
             (Exists(_) | Deleted, _) | (_, Unreachable) => true,
-            // If the directory is the same, the stopped log has turned out to be empty. An answer
-            // from another directory says nothing about that log.
+            // A stopped log is still remembered if the new answer is from another directory. From
+            // the same directory, the answer shows that the log was empty.
             (Stopped, Bootstrapping(_) | Never) => is_replaced,
             _ => false,
         };
@@ -123,13 +124,13 @@ impl HostAnswer {
     }
 }
 
-/// Checks whether the answers prove that the group has removed this node, whose id is `own`. If so,
+/// Checks whether the answers prove that the group has removed this node, `own_id`. If so,
 /// returns the highest term and the highest last entry among the hosts that confirm it.
 ///
-/// The proof is a membership without `own` that a majority of its members report as their latest,
-/// and as committed. A later change of the members would have reached one of that majority.
+/// The proof is a membership without this node that a majority of its members report as their
+/// latest, and as committed. A later change of the members would have reached one of that majority.
 pub(super) fn bound_after_removal(
-    own: NodeId,
+    own_id: NodeId,
     answers: &BTreeMap<NodeId, HostAnswer>,
 ) -> Option<Bound> {
     let clusters = answers.values().filter_map(|answer| match &answer.state {
@@ -145,7 +146,7 @@ pub(super) fn bound_after_removal(
 
     for answer in answers.values() {
         if let GroupState::Exists(members) = &answer.state
-            && !members.contains(own)
+            && !members.contains(own_id)
         {
             let bound_of = |id| confirmed_bound(id, members, answers);
             if members.is_quorum(|id| bound_of(id).is_some())
