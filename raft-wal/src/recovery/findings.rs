@@ -62,7 +62,8 @@ impl<'a> DirectoryScan<'a> {
         }
 
         // A crash can leave segments beside the newer one that replaces them. They are no part of
-        // the log.
+        // the log. Either the newer segment has their entries (`copied`), or an operator has
+        // accepted their loss, and an earlier start was about to quarantine them (`given_up`).
         let replaced = take_superseded_segments(disk, directory, &mut files)?;
         let mut report = RecoveryReport::default();
         let scans = scan_all(disk, files, directory)?;
@@ -81,8 +82,6 @@ impl<'a> DirectoryScan<'a> {
             checked_snapshots: Vec::new(),
             snapshots: Vec::new(),
             is_newest_snapshot_intact: true,
-            // The newer segment has a copy of some replaced segments. The others hold entries whose
-            // loss an operator has accepted, and an earlier start was about to quarantine them.
             obsolete: replaced.copied,
             quarantines_again: !replaced.given_up.is_empty(),
             broken: replaced.given_up,
@@ -155,12 +154,12 @@ impl<'a> DirectoryScan<'a> {
     fn find_consistent_segment_runs(&mut self) {
         loop {
             self.split_at_segment_gaps();
-            let Err((run_start, Contradiction { segment, batch, what })) =
-                self.replay_segment_runs()
-            else {
-                return;
+            let (run_start, contradiction) = match self.replay_segment_runs() {
+                Ok(()) => return,
+                Err(found) => found,
             };
 
+            let Contradiction { segment, batch, what } = contradiction;
             let scan = &mut self.scans[run_start + segment];
             match batch {
                 // The header is at fault, and with it the whole segment.
@@ -181,8 +180,7 @@ impl<'a> DirectoryScan<'a> {
         }
     }
 
-    /// Replays all runs. A run loses its first segment as long as a later record truncates the log
-    /// to before that segment.
+    /// Replays all runs.
     ///
     /// # Errors
     /// The first contradiction, with the index in `scans` at which its run starts.
@@ -192,6 +190,8 @@ impl<'a> DirectoryScan<'a> {
             let replay = loop {
                 match Replay::from_segments(&self.scans[run.clone()]) {
                     Ok(replay) => break replay,
+                    // A later record truncates the log to before the run's first segment. Try again
+                    // without that segment.
                     Err(InvalidLog::NoBeginning) => run.start += 1,
                     Err(InvalidLog::Contradiction(found)) => return Err((run.start, found)),
                 }
@@ -209,7 +209,8 @@ impl<'a> DirectoryScan<'a> {
         let last = self.scans.len() - 1;
         for here in 1..=last {
             let [previous, scan] = [&self.scans[here - 1], &self.scans[here]];
-            if let Some(damage) = scan.mismatch_with_previous(previous, here == last) {
+            let is_last = here == last;
+            if let Some(damage) = scan.mismatch_with_previous(previous, is_last) {
                 self.runs.push(start..here);
                 self.breaks.push(damage);
                 start = here;

@@ -29,7 +29,7 @@ pub(crate) struct LogHead {
     /// is stored here because damage may hit the entry with the membership.
     pub(crate) is_sole_voter: bool,
     pub(crate) hard_state: HardState,
-    /// What the log has lost in earlier repairs.
+    /// The record of the entries that earlier damage has cost this log.
     pub(crate) repairs: LossRecord,
     /// The last entry before the stored entries, and the members at that point.
     pub(crate) base: LogBase,
@@ -94,8 +94,8 @@ impl StoredLog {
     ) -> Result<GroupPlan, OpenError> {
         let mut snapshots = CheckedSnapshots::read(disk, names, self.head.id)?;
         let LogHead { hard_state, mut repairs, last, joined, is_sole_voter, .. } = self.head;
-        // A vote is durable before any snapshot of its term. So a later term shows that a vote is
-        // lost.
+        // A vote is durable before any snapshot of its term. So a snapshot with a later term than
+        // the stored vote shows that a vote is lost.
         if let Some(later) =
             snapshots.held.iter().find(|it| it.base.position.term > hard_state.term)
         {
@@ -110,7 +110,8 @@ impl StoredLog {
         let snapshot = snapshots.held.last().cloned();
         let (base, kept) = self.entries_for(snapshot.as_ref(), config);
         // A gap that a snapshot covers loses nothing, but is still reported.
-        let damage = (!is_whole || self.has_gap()).then(|| self.describe_damage(config));
+        let is_damaged = !is_whole || self.has_gap();
+        let damage = if is_damaged { Some(self.describe_damage(config)) } else { None };
         if !is_whole && let Some(Damage { file, offset, what }) = &damage {
             if is_sole_voter && !config.accept_data_loss {
                 return Err(OpenError::sole_voter_data_loss(file, *offset, what));
@@ -137,16 +138,18 @@ impl StoredLog {
         Ok(GroupPlan { restored, snapshots, report })
     }
 
-    /// Chooses the snapshot from which the group starts: the newest one if it replaces the log, or
-    /// else the newest from which the entries reach the end without a gap. Newer snapshots move to
-    /// `snapshots.broken`, so the choice is the last of `snapshots.held`. A log that has all
-    /// entries from index 1 needs no snapshot.
+    /// Chooses the snapshot from which the group starts, and leaves it as the last of
+    /// `snapshots.held`. Newer snapshots move to `snapshots.broken`. The choice is the first of:
     ///
-    /// Returns false, and changes nothing, if there is no such choice: the group has lost entries.
+    /// 1. the newest snapshot, if it replaces the log;
+    /// 2. the newest snapshot from which the entries reach the end without a gap;
+    /// 3. no snapshot, if the log has all entries from index 1.
+    ///
+    /// Returns whether the log is whole. If not, none of these fits, and nothing is changed.
     fn choose_snapshot(&self, snapshots: &mut CheckedSnapshots) -> bool {
         let LogHead { base, last, .. } = &self.head;
-        // A snapshot after the base that is not of an entry in the log was installed to replace the
-        // log. The entries that differ from it were never committed.
+        // A snapshot replaces the log if it ends after the base, at an entry that the log does not
+        // have. The entries that differ from such a snapshot were never committed.
         let replaces_log = |snapshot: LogPosition| {
             let is_beyond_end = snapshot.index > last.index;
             let conflicts = self.term_at(snapshot.index).is_some_and(|term| term != snapshot.term);
@@ -212,8 +215,8 @@ impl StoredLog {
     /// The range of `self.entries` that follows `start` without a gap. `None` unless `start` is
     /// certainly a position of this log.
     fn consecutive_after(&self, start: LogPosition) -> Option<Range<usize>> {
-        // If the entry at `start` is unreadable, the next entry can vouch for it. If that has the
-        // term of `start`, one leader has created both.
+        // If the entry at `start` is unreadable, the next entry can vouch for it: if the next entry
+        // has the term of `start`, one leader has created both.
         let term = self.term_at(start.index).or_else(|| self.term_at(start.index.next()));
         if term != Some(start.term) || start.index < self.head.base.position.index {
             return None;
@@ -243,8 +246,8 @@ impl StoredLog {
     pub(crate) fn into_promises(mut self) -> Restored {
         let LogHead { hard_state, repairs, last, .. } = self.head;
         let lost = if self.has_gap() { repairs.lost.max(last) } else { repairs.lost };
-        self.entries
-            .truncate(self.consecutive_after(self.head.base.position).unwrap_or_default().end);
+        let before_gap = self.consecutive_after(self.head.base.position).unwrap_or_default();
+        self.entries.truncate(before_gap.end);
         let (disk_epoch, base, entries) = (repairs.disk_epoch, self.head.base, self.entries);
         Restored { hard_state, disk_epoch, base, entries, snapshot: None, lost }
     }

@@ -30,21 +30,26 @@ pub(crate) fn scan_all(
     let unread =
         ScanQueue { disk, directory, files: Mutex::new(Ok(files.into_iter().enumerate())) };
     let mut buffer = Vec::new();
+    // The first segment is read alone, because its length decides on a second thread.
     let mut scans = Vec::from_iter(unread.scan_next(&mut buffer));
 
     let is_long = |(_, scan): &(usize, Scan)| scan.bytes >= SECOND_THREAD_FROM;
     let wants_second_thread = scans.first().is_some_and(is_long) && !raft_env::is_simulated();
     thread::scope(|scope| {
         let scan_rest = || unread.scan_remaining(Vec::new());
-        let spawned =
-            wants_second_thread.then(|| thread::Builder::new().spawn_scoped(scope, scan_rest));
+        // If the second thread cannot start, the current thread reads everything.
+        let spawned = if wants_second_thread {
+            thread::Builder::new().spawn_scoped(scope, scan_rest).ok()
+        } else {
+            None
+        };
         scans.append(&mut unread.scan_remaining(buffer));
-        // If the second thread could not start, the current thread has read everything.
-        if let Some(Ok(second_thread)) = spawned {
+        if let Some(second_thread) = spawned {
             scans.append(&mut second_thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
         }
     });
 
+    // If a read has failed, the queue holds its error in place of the files.
     let left = unread.files.into_inner().unwrap_or_else(PoisonError::into_inner)?;
     debug_assert_eq!(left.len(), 0, "the threads end when nothing is left");
     scans.sort_unstable_by_key(|&(number, _)| number);

@@ -45,9 +45,9 @@ pub(crate) struct RecoveryPlan {
     /// A snapshot to write again before the files that it replaces are renamed or removed. Its file
     /// name may not be durable, after a failed sync of the directory.
     pub(crate) snapshot_to_rewrite: Option<Snapshot>,
-    /// Files that stay if the disk has no room for `snapshot_to_rewrite`; the next start then
-    /// decides the same. `None` if the log cannot be opened without that rewrite.
-    pub(crate) may_stay: Option<Vec<String>>,
+    /// The files that `snapshot_to_rewrite` replaces. If the disk has no room for the rewrite, they
+    /// stay until the next start. `None` if the log cannot be opened without the rewrite.
+    pub(crate) fallback_files: Option<Vec<String>>,
     /// Obsolete files, to be removed.
     pub(crate) obsolete: Vec<String>,
     /// Damaged files, to be quarantined.
@@ -82,7 +82,7 @@ pub(crate) fn plan_new_log(
     stored: &StoredIdentity,
     names: &[String],
 ) -> Result<RecoveryPlan, OpenError> {
-    // An established directory has had a segment, and so has one with snapshots.
+    // A directory is *established* once it has had a segment. A snapshot proves the same.
     if stored.established || !SnapshotFiles::from_names(names).is_empty() {
         let what = "all segments are missing";
         return Err(OpenError::corrupt("the directory", 0, what));
@@ -110,7 +110,7 @@ pub(crate) fn plan_new_log(
         log: RecoveredLog::from_header(header),
         held: Vec::new(),
         snapshot_to_rewrite: None,
-        may_stay: None,
+        fallback_files: None,
         obsolete: Vec::new(),
         broken: Vec::new(),
         quarantines_again: false,
@@ -128,7 +128,8 @@ pub(crate) fn plan_blank_log_again(
     blank: &RecoveryPlan,
     names: &[String],
 ) -> Result<RecoveryPlan, OpenError> {
-    let mut plan = plan_new_log(config, stored, &[])?;
+    let no_files = &[];
+    let mut plan = plan_new_log(config, stored, no_files)?;
     plan.log.tail.header.id = blank.log.tail.header.id;
     plan.obsolete = segment_files(names)?.into_iter().map(|file| file.name).collect();
     Ok(plan)
@@ -178,8 +179,8 @@ impl DirectoryScan<'_> {
             let what = format!("{what}; with it this node's last vote may be lost");
             OpenError::corrupt(file, *offset, what)
         };
-        // A segment is sealed only after its successor is durable, so a seal here means a missing
-        // segment.
+        // A *seal* closes a segment, and names its successor. It is written only after that
+        // successor is durable, so a seal in the last segment shows that a segment is missing.
         if let Some(next) = last.sealed_for {
             let what = format!("segment {next}, which follows it, is missing");
             let (file, offset) = (last.file.name.clone(), last.link.end);
@@ -215,10 +216,11 @@ impl DirectoryScan<'_> {
             if replay.contains(snapshot.base.position) {
                 return Coverage::AfterSnapshot(n);
             }
-            // The newest snapshot is after the base, but not of an entry in the log. So it was
-            // installed to replace the log, or taken before the log was durable. The entries that
-            // differ from it were never committed.
-            if n == 0 && self.is_newest_snapshot_intact && snapshot.index() > base {
+            // The newest snapshot ends after the base, at an entry that the log does not have. So
+            // it was installed to replace the log, or taken before the log was durable. The entries
+            // that differ from it were never committed.
+            let is_newest_file = n == 0 && self.is_newest_snapshot_intact;
+            if is_newest_file && snapshot.index() > base {
                 return Coverage::SnapshotOnly;
             }
         }
@@ -243,7 +245,8 @@ impl DirectoryScan<'_> {
     ) -> Result<RecoveryPlan, OpenError> {
         let replay = self.replays.pop().flatten();
         let replay = replay.unwrap_or_else(|| unreachable!("the last run was judged by it"));
-        self.plan_keeping_segments(run, replay, snapshot, None)
+        let repair = None;
+        self.plan_keeping_segments(run, replay, snapshot, repair)
     }
 
     /// Plans a log that begins again after a snapshot, without any of the segments.
@@ -265,13 +268,13 @@ impl DirectoryScan<'_> {
             entries: Vec::new(),
             snapshot: Some(snapshot),
         };
-        // No segment is kept.
-        self.mark_for_removal(&(0..0), None);
+        let (no_kept_segments, no_tail) = (0..0, None);
+        self.mark_for_removal(&no_kept_segments, no_tail);
         RecoveryPlan {
             restored,
             log,
             snapshot_to_rewrite: self.snapshots.first().cloned(),
-            may_stay: None,
+            fallback_files: None,
             held: self.snapshots.into_iter().rev().collect(),
             obsolete: self.obsolete,
             broken: self.broken,
@@ -310,16 +313,16 @@ impl DirectoryScan<'_> {
     }
 
     /// Marks the segments outside of `kept` for removal, or for quarantine if they are damaged or
-    /// may have the only copy of lost entries. `rewritten` is the tail, whose entries are not lost.
-    /// Both parameters are indexes into `scans`.
-    fn mark_for_removal(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
+    /// may have the only copy of lost entries. The entries of the `tail` are not lost, because they
+    /// are written again. Both parameters are indexes into `scans`.
+    fn mark_for_removal(&mut self, kept: &Range<usize>, tail: Option<usize>) {
         let loses_only_copy = self.report.degraded && self.is_sole_voter();
         for (n, scan) in self.scans.iter().enumerate() {
             if kept.contains(&n) {
                 continue;
             }
             // An `untouched` segment has nothing but its header.
-            let may_have_only_copy = loses_only_copy && rewritten != Some(n) && !scan.untouched;
+            let may_have_only_copy = loses_only_copy && tail != Some(n) && !scan.untouched;
             let quarantines = scan.fault.is_some() || may_have_only_copy;
             let list = if quarantines { &mut self.broken } else { &mut self.obsolete };
             list.push(scan.file.name.clone());
@@ -334,13 +337,13 @@ impl DirectoryScan<'_> {
         let prefix = self.take_last_usable_run(snapshot.as_ref());
         let damage = self.corruption_after_prefix(prefix.as_ref().map(|(run, _)| run));
 
-        let before = self.last_segment_header().map_or_default(|header| header.repairs);
+        let earlier_losses = self.last_segment_header().map_or_default(|header| header.repairs);
         let last_kept = match (&prefix, &snapshot) {
             (Some((_, replay)), _) => Some(replay.state.last_position()),
             (None, snapshot) => snapshot.as_ref().map(|snapshot| snapshot.base.position),
         };
         let nothing_lost = last_kept == Some(end.last);
-        let mut repairs = before;
+        let mut repairs = earlier_losses;
         if !nothing_lost {
             let sole = self.is_sole_voter();
             if sole && !self.config.accept_data_loss {
@@ -351,20 +354,23 @@ impl DirectoryScan<'_> {
                 ));
             }
             // A new disk epoch tells leaders that earlier acknowledgements of this node are void.
-            repairs.disk_epoch = DiskEpoch(before.disk_epoch.0.saturating_add(1));
+            repairs.disk_epoch = DiskEpoch(earlier_losses.disk_epoch.0.saturating_add(1));
             // Until its log reaches `lost` again, the node votes only for candidates whose log
             // does. The only voter has promised nothing to other nodes, so it records no loss, and
             // forgets earlier ones.
-            repairs.lost = if sole { LogPosition::ZERO } else { before.lost.max(end.last) };
+            repairs.lost = if sole { LogPosition::ZERO } else { earlier_losses.lost.max(end.last) };
         }
         self.report.degraded = !nothing_lost;
         self.report.damage = Some(damage);
 
         let group = self.config.group;
         Ok(match (prefix, snapshot) {
-            (Some((run, replay)), snapshot) => {
-                self.plan_keeping_segments(run, replay, snapshot, Some((end, repairs)))?
-            }
+            (Some((run, replay)), snapshot) => self.plan_keeping_segments(
+                run,
+                replay,
+                snapshot,
+                Some(Repair { end, losses: repairs }),
+            )?,
             (None, Some(snapshot)) => {
                 self.plan_from_snapshot(snapshot, end.hard_state, repairs, group)
             }
@@ -444,23 +450,20 @@ impl DirectoryScan<'_> {
     }
 
     /// Whether the entries before this run will exist only in the snapshot, because this start
-    /// renames or removes older segments or other snapshots. If it drops no such file, an earlier
-    /// start has made the snapshot durable.
+    /// drops older segments or other snapshots. The snapshot must then be made durable first.
     fn relies_on_snapshot(&self, run: &Range<usize>, replay: &Replay) -> bool {
         let drops_segments = self.scans[..run.start].iter().any(|scan| !scan.untouched);
         let drops_snapshots = self.checked_snapshots.len() > self.snapshots.len();
         replay.base.position.index > LogIndex(0) && (drops_segments || drops_snapshots)
     }
 
-    /// Plans to keep a run, and to write its tail again. `repaired` is `None` for a complete log.
-    /// After damage, it has the vote and the last entry that the undamaged log had, and the new
-    /// record of losses.
+    /// Plans to keep a run, and to write its tail again. `repair` is `None` for a complete log.
     fn plan_keeping_segments(
         mut self,
         run: Range<usize>,
         mut replay: Replay,
         snapshot: Option<Snapshot>,
-        repaired: Option<(EndState, LossRecord)>,
+        repair: Option<Repair>,
     ) -> Result<RecoveryPlan, OpenError> {
         let snapshot_to_rewrite =
             if self.relies_on_snapshot(&run, &replay) { snapshot.clone() } else { None };
@@ -484,14 +487,14 @@ impl DirectoryScan<'_> {
         let mut tail = self.take_tail(tail_at);
         // The tail's own header may be out of date: a later header can have a newer record of
         // losses.
-        let repairs = match repaired {
-            Some((_, repairs)) => repairs,
+        let repairs = match repair {
+            Some(Repair { losses, .. }) => losses,
             None => state.data_loss_record(),
         };
         tail.header.repairs = repairs;
         state.set_data_loss_record(repairs);
         // The kept entries may end before the last vote. That vote must survive, so it is appended.
-        if let Some((end, _)) = repaired
+        if let Some(Repair { end, .. }) = repair
             && state.hard_state() != end.hard_state
         {
             let group = state.group_or(self.config.group);
@@ -522,7 +525,7 @@ impl DirectoryScan<'_> {
             log: RecoveredLog { state, tail, tail_is_beginning, sealed },
             held: self.snapshots.into_iter().rev().collect(),
             snapshot_to_rewrite,
-            may_stay: if repaired.is_some() { None } else { Some(fallback_files) },
+            fallback_files: if repair.is_some() { None } else { Some(fallback_files) },
             obsolete: self.obsolete,
             broken: self.broken,
             quarantines_again: self.quarantines_again,
@@ -554,6 +557,15 @@ impl DirectoryScan<'_> {
         header.id = id;
         RecoveredTail { header, batches: batches.collect() }
     }
+}
+
+/// What a plan must carry over from a damaged log.
+#[derive(Clone, Copy)]
+struct Repair {
+    /// The vote and the last entry that the undamaged log had.
+    end: EndState,
+    /// The record of losses, which includes those from this damage.
+    losses: LossRecord,
 }
 
 /// What covers the beginning of a log whose end is intact.

@@ -59,7 +59,7 @@ impl Replay {
             beginnings: Vec::new(),
             compacted: None,
         };
-        let has_predecessor = first.previous.is_some();
+        let follows_earlier_segment = first.previous.is_some();
         let first_base = first.base.position.index;
 
         for (segment, scan) in run.iter().enumerate() {
@@ -81,16 +81,10 @@ impl Replay {
                         }
                         Record::Truncate(from) => {
                             let cuts_before_run = replay.reset_in.is_none() && *from <= first_base;
-                            if has_predecessor && cuts_before_run {
+                            if follows_earlier_segment && cuts_before_run {
                                 return Err(InvalidLog::NoBeginning);
                             }
-                            // The log cannot begin at a base that this truncation removes.
-                            for (beginning, scan) in replay.beginnings.iter_mut().zip(run) {
-                                let base = scan.header.as_ref().map(|it| it.base.position.index);
-                                if base.is_some_and(|base| base >= *from) {
-                                    *beginning = false;
-                                }
-                            }
+                            replay.rule_out_truncated_beginnings(run, *from);
                         }
                         _ => {}
                     }
@@ -113,6 +107,18 @@ impl Replay {
             }
         }
         Ok(Some(replay))
+    }
+
+    /// Notes that the log cannot begin with a segment whose base is truncated, which means that it
+    /// is at the index `from` or later.
+    fn rule_out_truncated_beginnings(&mut self, run: &[Scan], from: LogIndex) {
+        for (beginning, scan) in self.beginnings.iter_mut().zip(run) {
+            if let Some(header) = &scan.header
+                && header.base.position.index >= from
+            {
+                *beginning = false;
+            }
+        }
     }
 
     /// Applies one record. The error says how the record contradicts the log.
@@ -173,7 +179,8 @@ impl Replay {
     /// Drops the entries up to the recorded compaction, if the snapshot that ends at index
     /// `snapshot` covers them all. Otherwise all entries stay.
     pub(crate) fn drop_compacted_entries(&mut self, snapshot: LogIndex) -> Result<(), String> {
-        let Some(compacted) = self.compacted.take_if(|it| it.position.index <= snapshot) else {
+        let is_covered = |compacted: &mut LogBase| compacted.position.index <= snapshot;
+        let Some(compacted) = self.compacted.take_if(is_covered) else {
             return Ok(());
         };
         self.state.compact(&compacted)?;

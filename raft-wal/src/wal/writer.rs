@@ -33,6 +33,9 @@ use crate::identity::StoredIdentity;
 use crate::log::{Log, Repair};
 use crate::meters::Meters;
 
+/// Besides its entries, a write may have three records: a vote, a truncation and a snapshot.
+const OTHER_RECORDS_MAX: usize = 3;
+
 /// The log failed, and the failure was reported.
 struct Failed;
 
@@ -57,7 +60,8 @@ pub(super) struct Writer {
 enum WriterWork {
     Writes(Vec<Write>),
     Compact(LogBase),
-    /// Writes these entries again, in place of the segments that hold them.
+    /// Writes these entries again, in place of the segments that hold them. That repairs a damaged
+    /// segment.
     Rewrite(Vec<Entry>, OnRewritten),
     /// Records that the node joins an existing cluster, and is no initial member.
     MarkJoined,
@@ -104,14 +108,15 @@ impl Writer {
 
             let has_ended = matches!(step, Ok(Step::Done) | Err(Failed));
             if has_ended && let Some(writer) = running.take() {
-                writer.close(step.is_ok());
+                let is_orderly = step.is_ok();
+                writer.close(is_orderly);
             }
             step.unwrap_or(Step::Done)
         })
     }
 
     /// Stops the background threads, and leaves the outcome for the caller that closes the log.
-    /// `is_orderly` is false if the log has failed.
+    /// `is_orderly` is false if the log has failed, and the outcome is then `Poisoned`.
     fn close(mut self, is_orderly: bool) {
         self.background.stop();
         // In an orderly end all writes are durable. `Log::close` only adds a sync marker, and the
@@ -134,7 +139,9 @@ impl Writer {
             WriterWork::End => return Ok(Step::Done),
         };
         if let Err(error) = done.and_then(|()| self.run_maintenance()) {
-            self.report_fatal_error(error.diagnose_missing_file(|| self.log.check_files_present()));
+            // If a file of the log is missing, report that as the cause.
+            let error = error.diagnose_missing_file(|| self.log.check_files_present());
+            self.report_fatal_error(error);
             return Err(Failed);
         }
 
@@ -172,8 +179,7 @@ impl Writer {
             };
 
             bytes += Log::write_encoded_len(write);
-            // Besides the entries, a write may have a vote, a truncation and a snapshot.
-            records += write.entries().len() + 3;
+            records += write.entries().len() + OTHER_RECORDS_MAX;
             let needs_next_batch = bytes > self.batch_bytes
                 || records > self.batch_records
                 // A write with a snapshot begins a new segment.
@@ -267,10 +273,12 @@ impl Writer {
             done => return done,
         };
 
-        // A batch with a bulk write may not use the reserve, but the writes before the bulk write
-        // may on their own. Splitting is no help if there is no bulk write, or if it comes first.
-        let first_bulk = batch.iter().position(Log::must_wait_on_full_disk);
-        let Some(first_bulk @ 1..) = first_bulk else { return Err(error) };
+        // Without the bulk write, the writes before it may use the reserve.
+        let first_bulk = match batch.iter().position(Log::must_wait_on_full_disk) {
+            // There is no bulk write, or nothing before it, so splitting the batch does not help.
+            None | Some(0) => return Err(error),
+            Some(index) => index,
+        };
         let mut rest = batch.split_off(first_bulk);
         let outcome = self.commit_batch(batch);
         batch.append(&mut rest);
@@ -285,10 +293,10 @@ impl Writer {
         // The append may roll, and must not create a segment in a directory that has replaced ours.
         self.log.check_segment_present()?;
         self.log.append(batch)?;
-        let mut waited = false;
+        let mut has_waited = false;
         while let Err(error) = self.log.sync() {
-            self.wait_for_space(error, &mut waited, batch)?;
-            started = now(); // Waiting for room does not make the disk slow.
+            self.wait_for_space(error, &mut has_waited, batch)?;
+            started = now(); // The time of a sync does not include the wait for space.
         }
         let took = now() - started;
 
@@ -302,7 +310,7 @@ impl Writer {
         }
         // A new segment shows that there is space. So does a sync that succeeded after a wait,
         // unless space for the next segment is still lacking.
-        let has_found_space = has_rolled || (waited && !self.log.preallocation_failed());
+        let has_found_space = has_rolled || (has_waited && !self.log.preallocation_failed());
         if has_found_space {
             self.clear_disk_full();
         }
@@ -347,7 +355,8 @@ impl Writer {
     /// leaves the log as it was. Any other error ends the log, and is returned instead.
     fn rewrite_entries(&mut self, entries: &[Entry], then: OnRewritten) -> Result<(), WalError> {
         self.log.check_segment_present()?; // A rewrite removes files by name, as `compact` does.
-        let is_repair = std::mem::take(&mut self.has_damaged_segment);
+        let is_repair = self.has_damaged_segment;
+        self.has_damaged_segment = false;
         let outcome = match self.log.rewrite(entries) {
             Err(error @ (WalError::NoSpace { .. } | WalError::Refused { .. })) => {
                 // The damaged part was truncated or removed meanwhile, or there is no room. If the
@@ -378,8 +387,8 @@ impl Writer {
         self.take_background_results()?;
         let now = raft_env::now();
 
-        // The batch of a waiting write proves as much as a marker would. On a full disk, the
-        // remaining space is for votes.
+        // No marker is needed while a write waits, because its batch proves the same. And none is
+        // written on a full disk, where the remaining space is for votes.
         let is_idle = self.shared.lock_queue().jobs.is_empty();
         let is_marker_due = is_idle && clear_if_expired(&mut self.timers.sync_marker, now);
         if is_marker_due && !self.shared.room.is_disk_full() {
@@ -430,13 +439,12 @@ impl Writer {
                     drop(stats);
                     self.meters.record_scrub(scrubbed.bytes(), scrubbed.damage().is_some());
 
+                    // What the node must write again: nothing, its entries, or its snapshot.
                     let repair = self.log.on_scrub_result(&scrubbed)?;
                     if let Repair::Entries { .. } = repair {
                         self.has_damaged_segment = true;
                     }
                     if repair != Repair::None {
-                        // The node responds with a rewrite of its entries from memory, or a new
-                        // snapshot.
                         (self.on_completion)(Completion::Damaged(repair));
                     }
                 }
