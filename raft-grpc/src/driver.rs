@@ -101,9 +101,9 @@ const BACKLOG_BYTES_MAX_FOR_MESSAGES: u64 = 64 << 20;
 /// How often the driver removes requests whose callers have given up.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time between two turns, unless the group is idle. The published status must show a
-/// link that breaks or is refused. But such a link causes no turn, and a node that may not campaign
-/// has no timer that would cause one.
+/// The longest time between two turns, unless the group is idle. These turns let the published
+/// status show a link that breaks or is refused. Such a link causes no turn by itself, and a node
+/// that may not campaign has no election timer either.
 const AWAKE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest time without a turn while a timer runs. Waking too early is harmless.
@@ -174,7 +174,7 @@ pub(crate) struct DriverState {
     output: Box<OutputBatch>,
     proposals: PendingProposals,
     reads: PendingReads,
-    /// The last applied index that the node was told.
+    /// The last applied index that the driver has passed to the node.
     applied: LogIndex,
     /// The last applied entry, as the links report it to the peers.
     pub(crate) reported: Arc<Mutex<(LogPosition, Timestamp)>>,
@@ -301,7 +301,7 @@ impl Driver {
         role == RoleKind::Leader
     }
 
-    /// The group that facts for the simulator's checks name. A node without a host names none.
+    /// The group under which this node reports to the simulator's checks. `None` without a host.
     fn group_in_facts(&self) -> Option<GroupId> {
         let is_on_host = self.quiescence.is_some();
         is_on_host.then_some(self.group)
@@ -352,15 +352,16 @@ impl Driver {
     fn backpressure(&self, space: &LogSpace) -> InputGate {
         let backlog = self.wal.backlog_bytes();
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();
+        // The leadership policy ends a wait for room in the log that has become too long.
+        let waits_for_room = || {
+            space.delays_proposals(self.leadership.unfit(), self.leadership.is_segment_overdue())
+        };
         InputGate {
             frames: backlog < BACKLOG_BYTES_MAX_FOR_MESSAGES,
             proposals: previous_is_done
                 && backlog < BACKLOG_BYTES_MAX_FOR_PROPOSALS
                 && !self.state.proposals.is_full()
-                && !space.delays_proposals(
-                    self.leadership.unfit(),
-                    self.leadership.is_segment_overdue(),
-                ),
+                && !waits_for_room(),
         }
     }
 
@@ -413,6 +414,7 @@ impl Driver {
             match completion {
                 Completion::Durable(receipt) => self.node.step(now, Input::Written(receipt)),
                 Completion::Failed(error) => return Err(Fatal::Disk(error)),
+                // A damaged snapshot is taken again. `dispatch_output` repairs a damaged log file.
                 Completion::Damaged(Repair::Snapshot) => self.state.compaction.request_snapshot(),
                 Completion::Damaged(repair) => self.state.repair = repair,
             }
@@ -471,8 +473,9 @@ impl Driver {
         if now >= self.state.sweep_due {
             self.stop_if_younger_lineage()?;
         }
-        // The status shows the last entry that this node's disk has lost. Until the node knows its
-        // lineage, the losses in all lineages count, so the value can fall later.
+        // `lost` is the last entry that this node once had, and that its disk has lost. Until the
+        // node knows its lineage, the losses in all lineages count. So the published value can
+        // fall.
         self.publisher.lost = self.publisher.lost.min(self.node.lost());
 
         self.poll_bootstrap(now)?;
@@ -523,6 +526,7 @@ impl Driver {
             // Proposals of a follower, of up to this size, have not reached this node. A leader
             // then tests its links to the voters.
             Notice::Unreached(bytes) => self.probe_voters(now, bytes),
+            // Something has changed outside the driver, so the periodic checks run in this turn.
             Notice::Wake => self.state.sweep_due = now,
             // Only `quiescence` acts on these notices.
             Notice::Resigned(..) | Notice::LeaderSuspected => {}
@@ -575,6 +579,7 @@ impl Driver {
             outbox.push(envelope);
         }
         for outcome in proposals.drain(..) {
+            // A proposal is superseded if other entries were committed in its place.
             if outcome.fate == raft_core::Fate::Superseded {
                 node_facts::report_in(group, || node_facts::Fact::Superseded(outcome.first));
             }
@@ -585,9 +590,9 @@ impl Driver {
         }
         self.snapshots.dispatch_chunk_jobs(chunks, incoming);
 
-        // The state machine. If this node is the only initial member of a host's group, it has a
-        // cluster id before it knows whether it may bootstrap the group. So during that bootstrap,
-        // the state machine gets the id only with its first entries or snapshot.
+        // The state machine. It stores the cluster id, so it must not get one that may be given up.
+        // The only initial member of a host's group has an id before it knows whether it may
+        // bootstrap. So during that bootstrap, the id waits for the first entries or snapshot.
         if self.group_bootstrap.is_none() || restore.is_some() || !committed.is_empty() {
             self.apply.propagate_cluster_id(&self.node);
         }
@@ -600,6 +605,7 @@ impl Driver {
             trail::log_committed(self.publisher.id(), &entries);
             let waiters = self.state.proposals.take_committed(&entries);
             self.apply.push(entries, waiters);
+            // Only in a simulation, about one batch in 20 also makes a snapshot due.
             *snapshot_due |= sim::buggify("a snapshot is taken early", 20);
         }
         if *snapshot_due {
@@ -640,8 +646,8 @@ impl Driver {
             );
             match event {
                 Event::Role { leader, .. } => {
-                    // The random number is jitter for this node's next campaign.
-                    self.leadership.on_role(now, leader, raft_env::random() as u8);
+                    let campaign_jitter = raft_env::random() as u8;
+                    self.leadership.on_role(now, leader, campaign_jitter);
                     self.publisher.set_voters(self.leadership.voters());
                 }
                 Event::SnapshotDownloadStarted { snapshot, .. } => {

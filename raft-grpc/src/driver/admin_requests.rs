@@ -33,6 +33,7 @@ impl Driver {
                     }
                     match change {
                         Some(change) => self.state.changes.register(change, answer),
+                        // The members are already as requested.
                         None => drop(answer.send(Ok(ChangeEnd::Needless))),
                     }
                 }
@@ -68,8 +69,8 @@ impl Driver {
     /// deletes the damaged files that a start has set aside. The answer is `false` if the disk
     /// could not do that, and the caller then tries again.
     fn purge_log(&mut self, now: Moment, answer: AdminResponder<bool>) {
-        let held = self.wal.snapshots().held();
-        let [.., older, _] = &held[..] else {
+        let snapshots = self.wal.snapshots().held();
+        let [.., older, _newest] = &snapshots[..] else {
             let why = OrderError::NoSnapshot("there is only one");
             let _ = answer.send(Err(why)); // The caller may have given up.
             return;
@@ -88,9 +89,9 @@ impl Driver {
         let lacks_entries = self.node.last() < self.node.lost();
         self.wal.rewrite_then(entries, move |rewritten| {
             let outcome = match rewritten.and_then(|()| damaged_files.remove(lacks_entries)) {
-                Ok(remaining) if remaining.is_empty() => Ok(true),
+                Ok(remaining) if remaining.is_empty() => Ok(true), // All is erased.
                 Ok(remaining) => Err(OrderError::DamagedFilesRemain(remaining)),
-                Err(_) => Ok(false),
+                Err(_disk_error) => Ok(false), // The caller tries again.
             };
             drop(answer.send(outcome));
         });
@@ -147,25 +148,7 @@ impl Driver {
             self.identity.check_voters(target)?;
         }
 
-        let mut promotes = false;
-        let mut lacks_directory = false;
-        for id in edit.promoted_learners(&status.membership) {
-            promotes = true;
-            // The status is the node's current one. The published one may predate the learner.
-            check_caught_up(&status, id)?;
-            // A node votes only if its own log has its directory id, so that id must be recorded
-            // before the promotion.
-            if status.membership.directory(id).is_none() {
-                lacks_directory = true;
-            }
-        }
-        let has_ids_to_record = || self.with_directory_ids(&status.membership) != status.membership;
-        if lacks_directory || (promotes && has_ids_to_record()) {
-            // Record the ids first, in a change of their own. The caller can try again after it.
-            self.state.naming_due = now;
-            self.record_directory_ids(now);
-            return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());
-        }
+        self.prepare_promotions(now, edit, &status)?;
 
         // If the members are already as requested, that counts only once they are committed.
         let settled = status.commit >= status.membership_index && !status.membership.is_joint();
@@ -180,6 +163,36 @@ impl Driver {
             None if settled => Ok(None),
             None => Err(ChangeRefusal::InFlight { index }.into()),
         }
+    }
+
+    /// Fails unless the learners that `edit` promotes have caught up, and the log has the directory
+    /// ids. If ids are missing, also begins to record them.
+    fn prepare_promotions(
+        &mut self,
+        now: Moment,
+        edit: &MembershipEdit,
+        status: &Status,
+    ) -> Result<(), OrderError> {
+        let mut promotes = false;
+        let mut lacks_directory = false;
+        for id in edit.promoted_learners(&status.membership) {
+            promotes = true;
+            // The status is the node's current one. The published one may predate the learner.
+            check_caught_up(status, id)?;
+            // A node votes only if its own log has its directory id, so that id must be recorded
+            // before the promotion.
+            if status.membership.directory(id).is_none() {
+                lacks_directory = true;
+            }
+        }
+        let has_ids_to_record = || self.with_directory_ids(&status.membership) != status.membership;
+        if lacks_directory || (promotes && has_ids_to_record()) {
+            // Record the ids first, in a change of their own. The caller can try again after it.
+            self.state.naming_due = now;
+            self.record_directory_ids(now);
+            return Err(ChangeRefusal::InFlight { index: status.membership_index }.into());
+        }
+        Ok(())
     }
 
     /// The member that has this address and is known to run. A silent member does not count: a new

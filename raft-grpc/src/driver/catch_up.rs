@@ -24,6 +24,9 @@ use crate::links::throttle::Throttle;
 /// The usual limit of the backlog: four times what the node hands to the state machine at once.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
+/// A simulation may lower the usual limit as far as this.
+const SIMULATED_LIMIT_MIN: usize = 16 << 10;
+
 /// A follower that fetches more snapshots than this in a row is warned that it cannot catch up.
 const DOWNLOADS_MAX: u32 = 2;
 
@@ -40,7 +43,7 @@ pub(crate) struct CatchUpThrottle {
     restoring: Option<LogIndex>,
     /// The leader's commit index when that snapshot was installed. The limit for restores applies
     /// while this is set: until this index is applied and the backlog has drained.
-    goal: Option<LogIndex>,
+    restore_limit_until: Option<LogIndex>,
     /// How many snapshots the node has begun to fetch since it last had all committed entries.
     downloads: u32,
     /// Whether the node has refused entries in that time, because its state machine is behind.
@@ -52,8 +55,11 @@ pub(crate) struct CatchUpThrottle {
 
 impl CatchUpThrottle {
     pub(crate) fn new(config: &NodeConfig, replay_end: LogIndex) -> Self {
-        let backlog =
-            sim::knob("bytes that a follower has not applied", BACKLOG_BYTES_MAX, 16 << 10);
+        let backlog = sim::knob(
+            "bytes that a follower has not applied",
+            BACKLOG_BYTES_MAX,
+            SIMULATED_LIMIT_MIN,
+        );
         Self {
             id: config.id,
             backlog_bytes_max: backlog as u64,
@@ -61,7 +67,7 @@ impl CatchUpThrottle {
             replay_end,
             leader_commit: LogIndex(0),
             restoring: None,
-            goal: None,
+            restore_limit_until: None,
             downloads: 0,
             has_refused: false,
             warnings: Throttle::new(WARNING_INTERVAL),
@@ -85,15 +91,16 @@ impl CatchUpThrottle {
                 {
                     *entries = entries[..first_command].to_vec().into();
                     self.on_refusal(node);
-                } else if self.goal.is_none() && *commit <= node.last().index {
+                } else if self.restore_limit_until.is_none() && *commit <= node.last().index {
                     // The node has caught up.
                     self.downloads = 0;
                     self.has_refused = false;
                 }
                 true
             }
-            // The node first replays its own log. It reports what it has applied, and only from
-            // that report can the leader see that their committed entries differ.
+            // The node replays its own log before it takes a snapshot. Its committed entries may
+            // differ from the leader's, and the leader sees that only once they are reported as
+            // applied.
             Message::InstallSnapshot { .. } if node.status().applied < self.replay_end => false,
             // A snapshot empties the log, and with it the backlog, but not the state machine's
             // queue. Without a limit of its own, that queue would grow with each snapshot.
@@ -106,7 +113,7 @@ impl CatchUpThrottle {
 
     /// Whether the backlog has reached the limit that applies at the moment.
     fn is_full(&self, node: &Node) -> bool {
-        let limit = match (self.restoring, self.goal) {
+        let limit = match (self.restoring, self.restore_limit_until) {
             (Some(_), _) => self.restore_backlog_bytes_max,
             // On a node with little memory, the limit for restores may be below the usual one. Once
             // the restore itself is over, the higher of the two applies.
@@ -155,7 +162,7 @@ impl CatchUpThrottle {
 
     pub(super) fn on_installed(&mut self, snapshot: SnapshotId) {
         self.restoring = Some(snapshot.position.index);
-        self.goal = Some(snapshot.position.index.max(self.leader_commit));
+        self.restore_limit_until = Some(snapshot.position.index.max(self.leader_commit));
     }
 
     pub(super) fn on_applied(&mut self, node: &Node, applied: LogIndex) {
@@ -164,8 +171,8 @@ impl CatchUpThrottle {
         }
         // The backlog must be well below the usual limit, or the next entries would reach it.
         let has_drained = || node.unapplied_bytes() <= self.backlog_bytes_max / 2;
-        if self.goal.is_some_and(|goal| applied >= goal) && has_drained() {
-            self.goal = None;
+        if self.restore_limit_until.is_some_and(|end| applied >= end) && has_drained() {
+            self.restore_limit_until = None;
         }
     }
 
@@ -249,12 +256,12 @@ mod tests {
 
         offer(&mut limits, &mut node, &[&Payload::Noop; 900]);
         for index in (1..=1000).map(LogIndex) {
-            assert!(limits.goal.is_some());
+            assert!(limits.restore_limit_until.is_some());
             node.step(Instant::default(), Input::Applied(index));
             node.poll(&mut Output::default());
             limits.on_applied(&node, index);
         }
-        assert_eq!(limits.goal, None);
+        assert_eq!(limits.restore_limit_until, None);
     }
 
     #[test]

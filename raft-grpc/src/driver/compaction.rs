@@ -116,7 +116,8 @@ impl Driver {
             compaction.retry_due = backoff_end;
             return;
         }
-        if self.requests.link.replay() == Replay::Unchecked || !self.snapshots.is_idle() {
+        let awaits_replay_check = self.requests.link.replay() == Replay::Unchecked;
+        if awaits_replay_check || !self.snapshots.is_idle() {
             return;
         }
 
@@ -157,6 +158,7 @@ impl Driver {
     fn on_snapshot_ended(&mut self, now: Moment, outcome: Result<Snapshot, SnapshotFailure>) {
         // The status comes first, so that a caller that gets an error finds the cause there.
         self.publisher.set_snapshot_failure(outcome.as_ref().err());
+        // If this snapshot was to accept a replay that differs, only its success does so.
         self.requests.link.end_accepting(outcome.is_ok());
         let answer = outcome.as_ref().map(Snapshot::id).map_err(SnapshotFailure::summary);
         self.state.compaction.answer_callers(answer);
@@ -184,7 +186,8 @@ impl Driver {
         let is_discarded = !self.snapshots.start_writing(&self.node, &self.apply);
         if is_discarded {
             // No snapshot is possible at the captured index. The callers get the newest one.
-            self.requests.link.end_accepting(false);
+            let has_snapshot = false;
+            self.requests.link.end_accepting(has_snapshot);
             let newest = self.node.status().snapshot;
             self.state.compaction.answer_callers(newest.ok_or("there is nothing to keep yet"));
             self.finish_trim();
@@ -208,8 +211,10 @@ impl Driver {
 
     /// How many bytes of entries each peer lacks.
     ///
-    /// A voter is left out if it is `unfit` to lead because it cannot store or receive entries. A
-    /// peer whose state machine is behind does count: it may be restoring a snapshot, and will need
+    /// A voter is left out if it cannot take entries: its disk is full, its log is throttled, or
+    /// its link loses large packets. The leadership policy records that as the reason `unfit`.
+    ///
+    /// A peer whose state machine is behind counts: it may be restoring a snapshot, and will need
     /// the entries after that snapshot.
     pub(super) fn peer_lags(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stuck = move |id| {
@@ -232,8 +237,9 @@ impl Driver {
         let snapshot_bytes = self.node.status().snapshot.map_or(0, |it| it.length);
         // The exemption does not shrink while a trim is requested. Its entries stay in the log
         // until the trim is done, even if no peer needs them any more.
-        let kept = if is_asked { self.state.compaction.exempt_bytes } else { 0 };
-        self.state.compaction.exempt_bytes = self.catch_up_bytes().max(kept).min(snapshot_bytes);
+        let at_least = if is_asked { self.state.compaction.exempt_bytes } else { 0 };
+        self.state.compaction.exempt_bytes =
+            self.catch_up_bytes().max(at_least).min(snapshot_bytes);
         self.wal.exempt_from_budget(self.state.compaction.exempt_bytes);
     }
 

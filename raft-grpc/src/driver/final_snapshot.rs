@@ -43,10 +43,11 @@ impl Driver {
             None => self.begin_stage(now, FinalSnapshot::Applying(status.last.index)),
             Some(FinalSnapshot::Applying(last)) => {
                 // Without a leader, no further entry is committed.
-                let end = if status.leader.is_some() { *last } else { status.commit.min(*last) };
+                let awaited =
+                    if status.leader.is_some() { *last } else { status.commit.min(*last) };
                 // After a restore, the state may be ahead of the applied index that the driver has.
                 let restored = self.requests.link.restored_at();
-                if self.state.applied.max(restored) < end && !is_late {
+                if self.state.applied.max(restored) < awaited && !is_late {
                     return false;
                 }
                 if !self.needs_final_snapshot() {
@@ -91,6 +92,8 @@ impl Driver {
     }
 
     fn has_typed_state_machine(&self) -> bool {
+        // `link` is the state that the driver shares with the state machine. Only a typed state
+        // machine sets its `layer`.
         self.requests.link.layer.get().is_some()
     }
 
@@ -117,7 +120,8 @@ impl Driver {
         }
     }
 
-    /// Enters the stage with a new grace period, and returns the same as `poll_final_snapshot`.
+    /// Enters the stage with a new grace period, and polls it at once. Returns whether the final
+    /// snapshot is done, given up, or not needed.
     fn begin_stage(&mut self, now: Moment, stage: FinalSnapshot) -> bool {
         self.state.final_snapshot = Some(stage);
         self.state.give_up_at = Some(now.after(self.shutdown_grace));
@@ -129,6 +133,7 @@ impl Driver {
     fn needs_final_snapshot(&self) -> bool {
         let link = &self.requests.link;
         let newest = self.node.status().snapshot.map_or(LogIndex(0), |it| it.position.index);
-        link.changed_at() > newest && link.replay() == Replay::Trusted
+        let has_changed_since = link.changed_at() > newest;
+        has_changed_since && link.replay() == Replay::Trusted
     }
 }

@@ -17,9 +17,10 @@
 //! If all initial members are empty, and no host that has the group answers, a second lineage
 //! begins after all. A report of the older lineage then stops the younger one (`lineage.rs`).
 //!
-//! If one of several initial members finds that the group exists, it stores no marker file. It only
-//! marks its log as joined, just after its status says `joining`. That mark lasts until the empty
-//! log is started with other members.
+//! A node that gives up the bootstrap marks its log as *joined*: the log then waits to be added to
+//! the existing group. That mark is stored just after the status says `joining`, and lasts until
+//! the empty log is started with other members. Only a lone initial member also stores the marker
+//! file.
 
 mod rule;
 
@@ -28,7 +29,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{
-    Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin, Term,
+    DirectoryId, Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin,
+    Status, Term,
 };
 use tokio::sync::oneshot;
 
@@ -70,7 +72,7 @@ pub(crate) struct GroupBootstrap {
 }
 
 impl GroupBootstrap {
-    /// Begins the inquiry, unless the log has joined.
+    /// Begins the inquiry, unless the log is marked as `joined`.
     pub(crate) fn new(
         inquiries: &Arc<Inquiries>,
         group: GroupId,
@@ -80,6 +82,7 @@ impl GroupBootstrap {
         host_uptime: Duration,
     ) -> Self {
         let is_alone = node.membership().voters().len() == 1;
+        let (_role, term) = node.role();
         let wait = if is_alone { CALLERS_WAIT.saturating_sub(host_uptime) } else { Duration::ZERO };
         Self {
             inquiries: Arc::clone(inquiries),
@@ -88,7 +91,7 @@ impl GroupBootstrap {
             // This stays if the log has joined. Otherwise the first poll replaces it.
             verdict: BootstrapVerdict::Join(Joining::NewMember),
             has_voted: false,
-            had_term_at_start: node.role().1 > Term(0),
+            had_term_at_start: term > Term(0),
             callers_wait_ends: now.after(wait),
             storing: None,
             warns_from: now.after(QUIET_WAIT),
@@ -96,9 +99,11 @@ impl GroupBootstrap {
         }
     }
 
-    /// Whether this node, `id`, may have voted with its empty log. A later term erases a vote from
-    /// the disk, so a term at the start also counts: until a leader has named this node's
-    /// directory, only the first election can have given it a term.
+    /// Whether this node, `id`, may have voted with its empty log.
+    ///
+    /// A later term erases a vote from the disk, so a restarted node may not know of its vote. But
+    /// until a leader has named this node's directory, only the first election can have given the
+    /// node a term. So a term at the start counts as a vote until then.
     fn may_have_voted(&self, id: NodeId) -> bool {
         let records_directory = |answer: &HostAnswer| match &answer.state {
             GroupState::Exists(members) => members.directory(id).is_some(),
@@ -139,48 +144,8 @@ impl Driver {
             return Ok(());
         }
 
-        let (mut missing, mut asks_again) = (Vec::new(), false);
-        if let Some(inquiry) = &state.inquiry {
-            state.answers = inquiry.answers();
-            let view = BootstrapView {
-                id: self.identity.id,
-                directory: self.identity.directory_id(),
-                has_joined: state.inquiries.has_joined(),
-                has_voted: state.may_have_voted(self.identity.id),
-                initial_members: self.node.membership(),
-                answers: &state.answers,
-            };
-            // Two signs of an older lineage override the answers. One is the marker file of an
-            // earlier start. The other is a peer's report that this node's id has had another
-            // directory in the group, a predecessor. This host may be unable to ask that peer.
-            let lineages = self.identity.peer_reports.lineages(self.group);
-            let reported_by = lineages.iter().find(|it| it.has_predecessor).map(|it| it.by);
-            let stored_by = self.superseded.as_ref().and_then(|it| it.by);
-            let older_lineage_at = stored_by.or(reported_by);
-            if state.storing.is_none() {
-                state.verdict = match older_lineage_at {
-                    Some(_) => BootstrapVerdict::Join(Joining::Replacement),
-                    None => view.verdict(),
-                };
-            }
-            if let BootstrapVerdict::Wait(FoundingWait::MissingFounder(_)) = state.verdict {
-                missing = view.missing_members().collect();
-                asks_again = view.waits_for_replaced_member();
-            }
-            // Only a lone initial member needs the marker file. One of several initial members
-            // cannot bootstrap without asking the others, even after a restart.
-            if view.initial_members.voters() == [view.id]
-                && let Some(superseded) = &mut self.superseded
-            {
-                superseded.by = older_lineage_at.or_else(|| view.host_to_join());
-            }
-        }
-        if asks_again {
-            // Dropping an `Inquiry` ends any inquiry of the group, so the old one goes first.
-            state.inquiry = None;
-            state.inquiry = Some(state.inquiries.begin(self.group, status.membership.clone()));
-        }
-
+        let missing = self.update_bootstrap_verdict(&status);
+        let Some(state) = &mut self.group_bootstrap else { return Ok(()) };
         self.publisher.set_missing_members(&missing);
         let (verdict, node) = (state.verdict, self.identity.id);
         let wait = match verdict {
@@ -203,13 +168,64 @@ impl Driver {
             // The book may still have the directories of replaced disks, so the answers update it.
             BootstrapVerdict::Proceed if status.term == Term(0) => {
                 for (&id, answer) in state.answers.iter().filter(|(_, it)| it.is_participant) {
-                    self.identity.book.record_directory(id, answer.witness.map(|it| it.directory));
+                    self.identity.book.record_directory(id, directory_of(answer));
                 }
             }
             BootstrapVerdict::Proceed | BootstrapVerdict::Follow(_) | BootstrapVerdict::Wait(_) => {
             }
         }
         Ok(())
+    }
+
+    /// Derives the verdict from the latest answers. Returns the initial members that are missing,
+    /// if the verdict is to wait for them.
+    fn update_bootstrap_verdict(&mut self, status: &Status) -> Vec<NodeId> {
+        let Some(state) = &mut self.group_bootstrap else { return Vec::new() };
+        // Without an inquiry the node waits to be added, and that verdict is final.
+        let Some(inquiry) = &state.inquiry else { return Vec::new() };
+        state.answers = inquiry.answers();
+        let view = BootstrapView {
+            id: self.identity.id,
+            directory: self.identity.directory_id(),
+            has_joined: state.inquiries.has_joined(),
+            has_voted: state.may_have_voted(self.identity.id),
+            initial_members: self.node.membership(),
+            answers: &state.answers,
+        };
+        // Two signs of an older lineage override the answers. One is the marker file of an
+        // earlier start. The other is a peer's report that this node's id has had another
+        // directory in the group, a predecessor. This host may be unable to ask that peer.
+        let lineages = self.identity.peer_reports.lineages(self.group);
+        let reported_by = lineages.iter().find(|it| it.has_predecessor).map(|it| it.by);
+        let stored_by = self.superseded.as_ref().and_then(|it| it.by);
+        let older_lineage_at = stored_by.or(reported_by);
+        if state.storing.is_none() {
+            state.verdict = match older_lineage_at {
+                Some(_) => BootstrapVerdict::Join(Joining::Replacement),
+                None => view.verdict(),
+            };
+        }
+        // Only a lone initial member needs the marker file. One of several initial members
+        // cannot bootstrap without asking the others, even after a restart.
+        if view.initial_members.voters() == [view.id]
+            && let Some(superseded) = &mut self.superseded
+        {
+            superseded.by = older_lineage_at.or_else(|| view.host_to_join());
+        }
+
+        let lacks_member =
+            matches!(state.verdict, BootstrapVerdict::Wait(FoundingWait::MissingFounder(_)));
+        if !lacks_member {
+            return Vec::new();
+        }
+        let missing = view.missing_members().collect();
+        // An initial member that has changed its directory can take part only in a new inquiry.
+        if view.waits_for_replaced_member() {
+            // Dropping an `Inquiry` ends any inquiry of the group, so the old one goes first.
+            state.inquiry = None;
+            state.inquiry = Some(state.inquiries.begin(self.group, status.membership.clone()));
+        }
+        missing
     }
 
     /// Ends the bootstrap, because the log has its first entry.
@@ -228,9 +244,11 @@ impl Driver {
     /// turn calls this again.
     fn give_up_bootstrap(&mut self, why: Joining) -> Result<(), Fatal> {
         let by = self.superseded.as_ref().and_then(|it| it.by);
-        // A log with a vote keeps its members, so it must be deleted before the host can join.
+        // A log with a term may have voted, and such a log keeps its members. So it must be deleted
+        // before the host can join.
+        let (_role, term) = self.node.role();
         if let Some(by) = by
-            && self.node.role().1 > Term(0)
+            && term > Term(0)
         {
             return Err(self.older_lineage(by));
         }
@@ -239,16 +257,18 @@ impl Driver {
             return Err(Fatal::GroupExists);
         }
         if by.is_some()
-            && let (Some(state), Some(verdict)) = (&mut self.group_bootstrap, &self.superseded)
+            && let (Some(state), Some(marker)) = (&mut self.group_bootstrap, &self.superseded)
         {
             let storing = state.storing.get_or_insert_with(|| {
                 let (tell, outcome) = oneshot::channel();
                 let store =
-                    verdict.clone().store(self.workers.clone(), self.requests.draining.clone());
+                    marker.clone().store(self.workers.clone(), self.requests.draining.clone());
                 tokio::spawn(async move { drop(tell.send(store.await)) });
                 outcome
             });
-            let Ok(outcome) = storing.try_recv() else { return Ok(()) };
+            let Ok(outcome) = storing.try_recv() else {
+                return Ok(()); // The marker file is not stored yet.
+            };
             state.storing = None;
             outcome?;
         }
@@ -268,7 +288,7 @@ impl Driver {
         }
         // A host counts as a participant only with the directory from which it has answered.
         let answer = state.answers.get(&envelope.from);
-        let directory = answer.and_then(|it| it.witness).map(|it| it.directory);
+        let directory = answer.and_then(directory_of);
         let is_participant =
             answer.is_some_and(|it| it.is_participant) && directory == origin.directory;
         match envelope.message {
@@ -303,4 +323,9 @@ impl Driver {
             self.identity.update_admission(|admission| admission.mark_joined(group));
         }
     }
+}
+
+/// The directory from which a host has answered. `None` until the host has replied.
+fn directory_of(answer: &HostAnswer) -> Option<DirectoryId> {
+    answer.witness.map(|it| it.directory)
 }

@@ -18,14 +18,15 @@
 //!   stops too (`stored_verdict.rs`). For a node that runs a single group, `bootstrap.rs` has two
 //!   exceptions: the peer may be a stranger at a member's address, or this node was restored.
 //!
-//! **A deleted log binds its successor only in the deleted log's lineage.** A node that has lost
-//! entries neither campaigns nor votes for a shorter log until it has them again. The position of
-//! the last such entry is a *loss*. Deleting a log leaves a *tombstone* with a loss for each
-//! lineage. The Raft node gets all of them, and keeps the loss of the lineage that it joins.
+//! A node that has lost entries neither campaigns nor votes for a shorter log until it has them
+//! again. The position of the last such entry is a *loss*, and is said to *bind* the node. Deleting
+//! a log leaves a *tombstone* with a loss for each lineage. **Such a loss binds the group's next
+//! log only in the same lineage.** So the Raft node gets all losses, and keeps that of the lineage
+//! that it joins.
 
 use std::sync::OnceLock;
 
-use raft_core::{DirectoryId, LogPosition, NodeId, Restored};
+use raft_core::{DirectoryId, GroupId, LogPosition, NodeId, Restored};
 use raft_wal::Tombstone;
 
 use super::Driver;
@@ -42,9 +43,11 @@ impl Inheritance {
     /// Sets `restored.lost` to the loss that binds the node in every lineage. Returns the losses
     /// that bind it in one lineage, each with that lineage's cluster id.
     pub(crate) fn split_losses(&self, restored: &mut Restored) -> Vec<(DirectoryId, LogPosition)> {
-        let Some(&own) = self.own_loss.get() else { return Vec::new() };
+        let Some(&own_loss) = self.own_loss.get() else {
+            return Vec::new(); // Only a log that joins inherits losses.
+        };
         let (in_any, by_lineage) = self.tombstone.losses();
-        restored.lost = own.max(in_any);
+        restored.lost = own_loss.max(in_any);
         by_lineage
     }
 }
@@ -68,16 +71,18 @@ impl Driver {
             None if is_alone => self.identity.directory_id(),
             recorded => recorded,
         };
-        let Some(own) = cluster_id else { return Ok(()) };
+        let Some(own_cluster) = cluster_id else { return Ok(()) };
 
         // A lineage that was joined or restored is an operator's choice, and so is never stopped.
         // An empty log has no lineage yet.
         let is_empty = self.node.last() == LogPosition::ZERO;
-        let is_bootstrapped_here = !self.bootstrap.joined && !own.is_restored() && !is_empty;
+        let is_bootstrapped_here =
+            !self.bootstrap.joined && !own_cluster.is_restored() && !is_empty;
         // Operators often give a new cluster the name of an old one, and both have a group 0. A
         // node that is left over from the old cluster must not stop a new cluster that has had
-        // several members. The log has this node's directory only if it has had several.
-        let is_group_zero = self.group.0 == 0;
+        // several members. A log records this node's directory only once it has had several
+        // members.
+        let is_group_zero = self.group == GroupId(0);
         let is_established = is_group_zero && (!is_alone || members.directory(id).is_some());
         if !is_bootstrapped_here || is_established {
             return Ok(());
@@ -87,7 +92,9 @@ impl Driver {
         let mut lineages = self.identity.peer_reports.lineages(self.group).into_iter();
         // In group 0 only a new single voter gets here. If a cluster lists that node, the node was
         // meant to join the cluster.
-        match lineages.find(|it| it.cluster != own && (it.has_predecessor || is_group_zero)) {
+        let older =
+            lineages.find(|it| it.cluster != own_cluster && (it.has_predecessor || is_group_zero));
+        match older {
             Some(older) => Err(self.older_lineage(older.by)),
             None => Ok(()),
         }
@@ -95,6 +102,10 @@ impl Driver {
 
     /// The error with which the node stops, because the peer `by` has an older lineage.
     pub(super) fn older_lineage(&self, by: NodeId) -> Fatal {
-        if self.group.0 == 0 { Fatal::LostDirectory { by } } else { Fatal::OlderHistory { by } }
+        if self.group == GroupId(0) {
+            Fatal::LostDirectory { by }
+        } else {
+            Fatal::OlderHistory { by }
+        }
     }
 }

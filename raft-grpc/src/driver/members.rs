@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind};
+use raft_core::{Event, GroupId, Instant as Moment, LogIndex, Membership, Node, NodeId, RoleKind};
 
 use super::Driver;
 use crate::links::handshake::LocalNode;
@@ -25,15 +25,16 @@ impl Driver {
             return;
         }
         self.state.naming_due = now.after(NAMING_INTERVAL);
-        if !self.has_unnamed_member(|_| true) {
+        let every_member = |_| true;
+        if !self.has_unnamed_member(every_member) {
             return;
         }
         let status = self.node.status();
         let named = self.with_directory_ids(&status.membership);
         if named != status.membership {
-            let expected = Some(status.membership_index);
+            let expected_index = Some(status.membership_index);
             // If the change is refused now, the next check is soon.
-            let _ = self.node.change_membership(now, self.links.time.now(), &named, expected);
+            let _ = self.node.change_membership(now, self.links.time.now(), &named, expected_index);
         }
     }
 
@@ -59,7 +60,7 @@ impl Driver {
         // answered since it was added.
         let peers = self.node.status().peers;
         let replicates = |id| {
-            peers.iter().any(|it| it.id == id && it.match_index.0 > 0)
+            peers.iter().any(|it| it.id == id && it.match_index > LogIndex(0))
                 && self.node.has_answered_since_added(id)
         };
         let certain = named.nodes().filter(|&id| members.is_voter(id) || replicates(id));

@@ -75,9 +75,10 @@ pub(crate) struct Quiescence {
     /// connection, so they may arrive after the resignation. They must not restore the trust.
     resigned: Option<(NodeId, Term)>,
     /// The term that this node leads.
-    leads: Option<Term>,
+    leading_term: Option<Term>,
     /// The last term that this node has led, or 0 if it has led none.
     pub(super) last_led: Term,
+    /// The node's commit index, as of its last event.
     commit: LogIndex,
 }
 
@@ -95,7 +96,7 @@ impl Quiescence {
             disturbed_at: Moment::default(),
             trusted: None,
             resigned: None,
-            leads: None,
+            leading_term: None,
             last_led: Term(0),
             commit: LogIndex(0),
         }
@@ -181,12 +182,12 @@ impl Quiescence {
     ) -> Option<Term> {
         match *event {
             Event::Role { role, term, .. } => {
-                let led_before = self.leads;
+                let led_before = self.leading_term;
                 if role == RoleKind::Leader {
                     self.last_led = term;
-                    self.leads = Some(term);
+                    self.leading_term = Some(term);
                 } else {
-                    self.leads = None;
+                    self.leading_term = None;
                 }
                 return led_before;
             }
@@ -243,22 +244,25 @@ impl Drop for Quiescence {
 impl Driver {
     /// Restarts the timers of an idle node. Call this first in each turn.
     pub(super) fn resume_if_idle(&mut self, now: Moment) {
-        let Some(this) = &mut self.quiescence else { return };
-        let busy = this.busy_groups.0.load(Ordering::Relaxed);
-        this.slack = SLACK_PER_GROUP * busy.saturating_sub(BUSY_GROUPS_WITHOUT_SLACK);
-        self.node.stretch_timeouts(this.slack);
-        if this.is_idle {
-            self.node.resume(now, |id| this.is_down(id));
-            if now.since(this.heard_at) >= LONG_SILENCE {
+        let Some(quiescence) = &mut self.quiescence else { return };
+        let busy = quiescence.busy_groups.0.load(Ordering::Relaxed);
+        quiescence.slack = SLACK_PER_GROUP * busy.saturating_sub(BUSY_GROUPS_WITHOUT_SLACK);
+        self.node.stretch_timeouts(quiescence.slack);
+        if quiescence.is_idle {
+            self.node.resume(now, |id| quiescence.is_down(id));
+            if now.since(quiescence.heard_at) >= LONG_SILENCE {
                 self.node.postpone_quorum_check(now.after(FIRST_ANSWER_TIMEOUT));
             }
         }
 
-        if this.detector.has_changed().unwrap_or(false) {
-            let before =
-                std::mem::replace(&mut this.presences, this.detector.borrow_and_update().clone());
-            if self.node.membership().nodes().any(|id| before.of(id) != this.presences.of(id)) {
-                this.disturbed_at = this.disturbed_at.max(now);
+        if quiescence.detector.has_changed().unwrap_or(false) {
+            let before = std::mem::replace(
+                &mut quiescence.presences,
+                quiescence.detector.borrow_and_update().clone(),
+            );
+            if self.node.membership().nodes().any(|id| before.of(id) != quiescence.presences.of(id))
+            {
+                quiescence.disturbed_at = quiescence.disturbed_at.max(now);
                 // This cancels the postponement above, which is only for unchanged presences.
                 self.node.postpone_quorum_check(now);
             }
@@ -274,18 +278,19 @@ impl Driver {
             .quiescence
             .as_ref()
             .is_some_and(|it| self.leadership.needs_heartbeats(|id| it.is_down(id)));
-        let Some(this) = &mut self.quiescence else { return Some(deadline) };
-        let is_unmonitored = |id| this.presences.of(id) == PeerPresence::Unmonitored;
-        this.is_idle = match this.leads {
-            // This node leads.
+        let Some(quiescence) = &mut self.quiescence else { return Some(deadline) };
+        let is_unmonitored = |id| quiescence.presences.of(id) == PeerPresence::Unmonitored;
+        quiescence.is_idle = match quiescence.leading_term {
             Some(_) if watches_voters => false,
+            // Without keepalives, only heartbeats show whether a peer is up.
             Some(_) if self.node.membership().nodes().any(is_unmonitored) => false,
-            Some(_) => self.node.is_idle(this.disturbed_at, |id| this.is_down(id)),
+            // The peers that are up must have answered since the last disturbance.
+            Some(_) => self.node.is_idle(quiescence.disturbed_at, |id| quiescence.is_down(id)),
             // To a follower, a leader that it does not trust counts as down.
-            None => self.node.is_idle(now, |id| !this.is_trusted(id)),
+            None => self.node.is_idle(now, |id| !quiescence.is_trusted(id)),
         };
-        this.set_busy(!this.is_idle && deadline < Moment::FAR_FUTURE);
-        if !this.is_idle {
+        quiescence.set_busy(!quiescence.is_idle && deadline < Moment::FAR_FUTURE);
+        if !quiescence.is_idle {
             return Some(deadline);
         }
         if self.needs_timer(now) { Some(now.after(POLL_INTERVAL)) } else { None }
@@ -293,7 +298,7 @@ impl Driver {
 
     /// Whether a part of the driver waits for something that gives an idle group no turn.
     fn needs_timer(&self, now: Moment) -> bool {
-        let Some(this) = &self.quiescence else { return true };
+        let Some(quiescence) = &self.quiescence else { return true };
         // Without `..`, so that a new part cannot be forgotten.
         let DriverState {
             applied,
@@ -319,14 +324,14 @@ impl Driver {
         } = &self.state;
         // A leader records, or names, the id of each member's data directory in the log. It does
         // not poll for a member that is down.
-        let can_be_named = |id| id == self.identity.id || !this.is_down(id);
+        let can_be_named = |id| id == self.identity.id || !quiescence.is_down(id);
         self.leadership.needs_timer()
             || compaction.needs_timer(&self.wal)
             || full_disk.awaits_segment()
             || self.apply.needs_timer()
             || self.node.is_disk_overtaken(now)
-            || *applied < this.commit
+            || *applied < quiescence.commit
             || give_up_at.is_some()
-            || (this.leads.is_some() && self.has_unnamed_member(can_be_named))
+            || (quiescence.leading_term.is_some() && self.has_unnamed_member(can_be_named))
     }
 }

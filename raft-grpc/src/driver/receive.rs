@@ -72,8 +72,9 @@ impl Driver {
     fn try_reserve_room_for(&mut self, envelope: &Envelope) -> bool {
         let is_member = || self.node.membership().contains(envelope.to);
         let conflicts =
-            |new: &Entry| self.node.entry(new.index).is_some_and(|own| own.term != new.term);
+            |new: &Entry| self.node.entry(new.index).is_some_and(|old| old.term != new.term);
         let disk = &mut self.state.full_disk;
-        disk.try_admit_message(envelope) || disk.needs_to_shrink(envelope, is_member, conflicts)
+        let is_reserved = disk.try_admit_message(envelope);
+        is_reserved || disk.needs_to_shrink(envelope, is_member, conflicts)
     }
 }

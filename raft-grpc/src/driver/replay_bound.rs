@@ -17,7 +17,8 @@ use crate::config::NodeConfig;
 const REPLAY_MIN: Duration = Duration::from_secs(5);
 
 /// A snapshot is due when a replay would take this many times as long as a snapshot. Such snapshots
-/// therefore add at most a quarter to the time of applying, or a third where `threshold` is lowest.
+/// therefore add about a quarter to the time of applying. On a voter that lowers its threshold (see
+/// `threshold`), they add at most a third.
 const REPLAY_PER_SNAPSHOT_TIME: u32 = 4;
 
 #[derive(Debug)]
@@ -45,7 +46,7 @@ impl Driver {
             && self.snapshots.is_idle()
             // During the replay of a start, a snapshot would only slow that start down.
             && self.state.applied >= self.replay_bound.replay_end
-            // The node keeps its log until it knows that the replay has given the right state.
+            // The node keeps its log until a check has shown that the replay gave the right state.
             && self.requests.link.replay() == Replay::Trusted
             && !self.has_peer_that_catches_up()
     }

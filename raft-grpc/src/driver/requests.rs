@@ -69,13 +69,16 @@ impl Driver {
         let leads = self.is_leader();
         if leads && !self.state.full_disk.try_reserve_commands(&commands) {
             sim::probe("the leader's disk has no room for a proposal");
+            // A leader without room may already be handing over. The caller then tries its
+            // successor.
             return Err(match self.node.status().transferring_to {
                 Some(to) => ProposalFailure::NotLeader { hint: Some(to) },
                 None if self.state.full_disk.is_full() => NotApplied::DiskFull.into(),
                 None => NotApplied::Busy.into(),
             });
         }
-        if leads && sim::buggify("the leader is busy", 10) {
+        let one_in = 10;
+        if leads && sim::buggify("the leader is busy", one_in) {
             return Err(NotApplied::Busy.into());
         }
 

@@ -31,6 +31,7 @@ pub(super) fn restore<S: StateMachine>(
     let restored = match outcome {
         Ok(restored) => restored,
         Err(error) if is_disk_full_error(&*error) => {
+            // The apply thread recognizes this error, and tries again when there is room.
             return Err(Fatal::State(NoRoom::default().into()));
         }
         Err(error) => return Err(refuse(error)),

@@ -62,6 +62,7 @@ pub(super) struct BootstrapView<'a> {
 impl BootstrapView<'_> {
     pub(super) fn verdict(&self) -> BootstrapVerdict {
         let answers = || self.answers.iter().map(|(&host, answer)| (host, answer));
+        // Rows 1 and 2.
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
             return BootstrapVerdict::Join(why);
         }
@@ -84,21 +85,23 @@ impl BootstrapView<'_> {
             return BootstrapVerdict::Wait(FoundingWait::Exists(host));
         }
 
+        // Rows 4 and 5.
         if let Some(why) = answers().find_map(|(host, answer)| self.objection(host, answer)) {
             return BootstrapVerdict::Wait(why);
         }
 
-        // Rows 6 and 7. A member is unconfirmed if it was last asked before the last participant
-        // arrived. It may have gone since.
+        // Rows 6 and 7. A *founder* is an initial member.
         if let Some(member) = self.missing_members().next() {
             return BootstrapVerdict::Wait(FoundingWait::MissingFounder(member));
         }
+        // This member was last asked before the last participant arrived, and may have gone since.
         if let Some(member) = self.members_that_are(Presence::Unconfirmed).next() {
             return BootstrapVerdict::Wait(FoundingWait::Unanswered(member));
         }
         BootstrapVerdict::Proceed
     }
 
+    /// The other initial members whose last request has failed, or has found no participant.
     pub(super) fn missing_members(&self) -> impl Iterator<Item = NodeId> {
         self.members_that_are(Presence::Absent)
     }
@@ -162,7 +165,8 @@ impl BootstrapView<'_> {
     }
 
     fn may_be_replacement(&self) -> bool {
-        // A witness is what an answer says about the answering host itself.
+        // A `witness` has the answering host's own directory, and says whether that host has met
+        // this node with another directory.
         let mut witnesses = self.answers.values().filter_map(|it| it.witness);
         self.has_joined || witnesses.any(|it| it.knows_predecessor)
     }

@@ -25,7 +25,7 @@ pub(super) type Voters = BTreeMap<NodeId, Voter>;
 pub(super) struct Eligibility {
     stall_timeout: Duration,
     /// The verdict on this node. `None` means eligible.
-    own: Option<Unfit>,
+    own_verdict: Option<Unfit>,
     /// The verdict that the connections report to the peers.
     reported: Arc<Mutex<Option<Unfit>>>,
     was_throttled: bool,
@@ -38,12 +38,13 @@ pub(super) struct Eligibility {
     /// The time for which the disk has been behind those of a majority. It is an episode, because a
     /// slow disk catches up for a moment with each sync.
     disk_overtaken: Episode,
-    /// How far a peer must be, in order not to lag: as far as this node was a while ago. That while
-    /// is at least an election timeout, and longer if commits are slow.
-    goal: CommitTarget,
-    /// How far this node was at `next_goal_since`. It becomes the goal when it is old enough.
-    next_goal: CommitTarget,
-    next_goal_since: Option<Moment>,
+    /// How far a peer must be, in order not to lag: as far as this node was at least an
+    /// election timeout ago, or longer ago if commits are slow.
+    benchmark: Benchmark,
+    /// How far this node was at `next_benchmark_since`. It becomes the benchmark when it is old
+    /// enough.
+    next_benchmark: Benchmark,
+    next_benchmark_since: Option<Moment>,
     /// The other voters, while this node leads.
     voters: Voters,
 }
@@ -80,7 +81,7 @@ impl Episode {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct CommitTarget {
+struct Benchmark {
     committed: LogIndex,
     applied: LogIndex,
 }
@@ -100,8 +101,9 @@ pub(super) struct Voter {
 struct VoterReport {
     priority: Option<u8>,
     unfit: Option<Unfit>,
-    /// Whether the voter had applied less than the goal. This is decided when the report arrives:
-    /// an idle peer sends no newer report, so its old one would fall behind a later goal.
+    /// Whether the voter had applied less than the benchmark. This is decided when the report
+    /// arrives: an idle peer sends no newer report, so its old one would fall behind a later
+    /// benchmark.
     is_apply_behind: bool,
 }
 
@@ -153,6 +155,7 @@ impl Voter {
         }
         let Some(report) = self.report else { return Err(Unfit::Unreachable) };
         match report.unfit {
+            // The voter's own report, and the leader's findings, from the worst to the mildest.
             Some(reason) if is_obstacle(&reason) => Err(reason),
             _ if link.loses_large_packets => Err(Unfit::LargePackets),
             _ if peer.loading.is_some() || now < self.lags_until => Err(Unfit::Lagging),
@@ -170,11 +173,11 @@ impl Eligibility {
     }
 
     pub(super) fn own_obstacle(&self) -> Option<Unfit> {
-        self.own.filter(is_obstacle)
+        self.own_verdict.filter(is_obstacle)
     }
 
     pub(super) const fn own(&self) -> Option<Unfit> {
-        self.own
+        self.own_verdict
     }
 
     pub(super) fn shared_verdict(&self) -> Arc<Mutex<Option<Unfit>>> {
@@ -194,7 +197,7 @@ impl Eligibility {
     }
 
     pub(super) fn report_verdict(&self) {
-        *lock(&self.reported) = self.own;
+        *lock(&self.reported) = self.own_verdict;
     }
 
     /// Tells the peers that this node gives up its role on purpose, until the next call of
@@ -220,7 +223,8 @@ impl Eligibility {
     pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress) -> bool {
         let PeerProgress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
             progress;
-        let report = VoterReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
+        let report =
+            VoterReport { priority, unfit, is_apply_behind: applied < self.benchmark.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;
         let has_changed = voter.report != Some(report);
@@ -246,8 +250,8 @@ impl Eligibility {
         } else {
             None
         };
-        if verdict != self.own {
-            self.own = verdict;
+        if verdict != self.own_verdict {
+            self.own_verdict = verdict;
             self.report_verdict();
         }
     }
@@ -277,14 +281,14 @@ impl Eligibility {
     /// Whether the group needs checks while it is idle, because time alone can change the verdict.
     pub(super) fn needs_timer(&self) -> bool {
         // The log wakes all groups when its disk has room again.
-        self.own.is_some_and(|reason| reason != Unfit::DiskFull)
+        self.own_verdict.is_some_and(|reason| reason != Unfit::DiskFull)
             || self.held_back.is_open()
             || self.disk_overtaken.is_open()
     }
 
-    /// Renews the goal, and the verdicts on the other voters. A follower calls this too, so that it
-    /// has a goal as soon as it leads. `apply_goal` is the index that this node's own state machine
-    /// is trying to reach.
+    /// Renews the benchmark, and the verdicts on the other voters. A follower calls this too, so
+    /// that it has a benchmark as soon as it leads. `apply_goal` is the index that this node's own
+    /// state machine is trying to reach.
     pub(super) fn judge_voters(
         &mut self,
         seen: &LeadershipObservation,
@@ -292,10 +296,10 @@ impl Eligibility {
     ) {
         let &LeadershipObservation { now, ref status, election_timeout, .. } = seen;
         let lag_max = seen.allow_for_latency(election_timeout);
-        if self.next_goal_since.is_none_or(|since| now.since(since) >= lag_max) {
-            self.goal = self.next_goal;
-            self.next_goal = CommitTarget { committed: status.commit, applied: status.applied };
-            self.next_goal_since = Some(now);
+        if self.next_benchmark_since.is_none_or(|since| now.since(since) >= lag_max) {
+            self.benchmark = self.next_benchmark;
+            self.next_benchmark = Benchmark { committed: status.commit, applied: status.applied };
+            self.next_benchmark_since = Some(now);
         }
 
         // Only the voters of the new configuration count. In a joint configuration, a voter that is
@@ -306,9 +310,9 @@ impl Eligibility {
             let voter = self.voters.entry(peer.id).or_insert_with(Voter::new);
             // A match index of 0 means unknown: the peer has acknowledged nothing to this leader.
             let lacks_entries =
-                peer.match_index > LogIndex(0) && peer.match_index < self.goal.committed;
+                peer.match_index > LogIndex(0) && peer.match_index < self.benchmark.committed;
             // If this node's state machine is stuck, a voter that is stuck as well is no better.
-            let is_slow_too = self.own == Some(Unfit::StateMachine)
+            let is_slow_too = self.own_verdict == Some(Unfit::StateMachine)
                 && apply_goal.is_some_and(|goal| voter.applied < goal);
             if lacks_entries || is_slow_too || voter.report.is_some_and(|it| it.is_apply_behind) {
                 // The finding lasts a while, because a slow disk catches up briefly with each sync.

@@ -11,8 +11,8 @@
 //! | when it stops | the best eligible voter, or else any |
 //! | otherwise | the voter with the highest priority above its own that has been eligible for a while |
 //!
-//! That while is the voter's *settling time*. It is counted in stall timeouts: the time after which
-//! a lack of progress counts as a stall.
+//! The wait in the last row is the voter's *settling time*. It is counted in stall timeouts. A
+//! stall timeout is the time after which a lack of progress counts as a stall.
 //!
 //! Priority is a reason for a handover, and never for refusing a vote: the only node with the whole
 //! log may have the lowest one.
@@ -106,8 +106,8 @@ impl Handover {
     pub(super) fn record_attempt(&mut self, seen: &LeadershipObservation, to: NodeId) {
         self.last_target = Some(to);
         // The pause follows the attempt, which itself may take a few commit latencies.
-        self.next_attempt =
-            seen.now.after(seen.allow_for_latency(Duration::ZERO)).after(self.stall_timeout);
+        let attempt_time = seen.allow_for_latency(Duration::ZERO);
+        self.next_attempt = seen.now.after(attempt_time).after(self.stall_timeout);
     }
 
     pub(super) fn is_paused(&self, now: Moment) -> bool {
@@ -134,7 +134,7 @@ impl Handover {
                 return Some(to);
             }
             if due <= seen.now.after(LOOKAHEAD) {
-                return None;
+                return None; // Wait for this voter, and do not choose a lesser one.
             }
         }
         None
@@ -173,18 +173,25 @@ impl Handover {
         status: &Status,
         voters: &Voters,
     ) -> Option<(NodeId, Option<Unfit>)> {
-        let stored = |id| status.peers.iter().find(|it| it.id == id).map(|it| it.match_index);
+        let match_index = |id| status.peers.iter().find(|it| it.id == id).map(|it| it.match_index);
         let order = spread::order(self.group, status.membership.voters());
         let (id, voter) = order
             .into_iter()
             .filter_map(|id| Some((id, voters.get(&id)?)))
             .filter(|(_, voter)| voter.verdict != Err(Unfit::Unreachable))
-            // Unlike `max_by_key`, this takes the first of equals, so `order` breaks ties.
+            // The tuple has the criteria, the most important first. The minimum of its reverse is
+            // the first of the best voters, so `order` breaks ties.
             .min_by_key(|&(id, voter)| {
                 let can_take_over = voter.obstacle().is_none();
                 let is_eligible = voter.verdict.is_ok();
                 let has_failed = self.last_target == Some(id);
-                Reverse((can_take_over, is_eligible, !has_failed, priority_of(voter), stored(id)))
+                Reverse((
+                    can_take_over,
+                    is_eligible,
+                    !has_failed,
+                    priority_of(voter),
+                    match_index(id),
+                ))
             })?;
         Some((id, voter.obstacle()))
     }
@@ -199,8 +206,8 @@ fn priority_of(voter: &Voter) -> u8 {
 pub(super) fn preference_for(voter: &Voter, is_any_eligible: bool) -> u16 {
     match voter.verdict {
         Ok(_) => 1 + u16::from(priority_of(voter)),
-        // A voter that is ineligible but has no obstacle is wanted only as a last resort. A low
-        // number would not do: among wanted voters, a longer log beats a higher preference.
+        // An ineligible voter without an obstacle is wanted only while no voter is eligible. Among
+        // wanted voters the longest log wins, so it could otherwise beat an eligible voter.
         Err(_) if !is_any_eligible && voter.obstacle().is_none() => 1,
         Err(_) => 0,
     }

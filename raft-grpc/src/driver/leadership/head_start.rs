@@ -71,9 +71,10 @@ pub(super) struct HeadStart {
 /// some step-downs during probation.
 #[derive(Clone, Copy, Debug)]
 struct ReplicationFailure {
+    /// The commit index at the failure. The failure is over when that index changes.
     commit: LogIndex,
     /// When this node was last seen to lead.
-    led_until: Moment,
+    last_led_at: Moment,
 }
 
 impl HeadStart {
@@ -87,7 +88,8 @@ impl HeadStart {
         self.end
     }
 
-    /// `stall` and `steps_down` are the findings of the watchdog.
+    /// Runs in each check of the policy. `stall` is the lack of progress that the watchdog has
+    /// found, and `steps_down` says whether this node steps down for it.
     pub(super) fn observe(
         &mut self,
         seen: &LeadershipObservation,
@@ -121,7 +123,7 @@ impl HeadStart {
     pub(super) fn extend(&mut self, timing: Timing, priority: u8, is_ineligible: bool) {
         let Timing { now, led_until, election_timeout, commit_latency } = timing;
         let deposed_at = if self.is_on_probation(now) { self.deposed_at } else { None };
-        let failed_at = self.replication_failure.map(|it| self.end_of_stickiness(it.led_until));
+        let failed_at = self.replication_failure.map(|it| self.end_of_stickiness(it.last_led_at));
         let timeouts = if deposed_at.is_some() {
             INELIGIBLE_DELAY << self.delay_doublings
         } else if failed_at.is_some() || is_ineligible {
@@ -129,7 +131,7 @@ impl HeadStart {
         } else if priority == 0 {
             LOWEST_PRIORITY_DELAY
         } else {
-            return;
+            return; // This node has no reason to wait.
         };
 
         // The head start counts from the moment at which the others are free to campaign.
@@ -153,15 +155,16 @@ impl HeadStart {
         if self.replication_failure.is_some_and(|it| it.commit != commit) {
             self.replication_failure = None;
         }
+        // `Stall::Replication` means that this leader's entries reach no majority.
         let has_failed = self.replication_failure.is_some() || stall == Some(Stall::Replication);
         if has_failed && seen.leads() {
-            self.replication_failure = Some(ReplicationFailure { commit, led_until: seen.now });
+            self.replication_failure = Some(ReplicationFailure { commit, last_led_at: seen.now });
         }
     }
 
     /// Leader stickiness: after a leader's last message, its followers refuse votes for one more
     /// election timeout.
-    fn end_of_stickiness(&self, led_until: Moment) -> Moment {
-        led_until.after(self.election_timeout)
+    fn end_of_stickiness(&self, last_led_at: Moment) -> Moment {
+        last_led_at.after(self.election_timeout)
     }
 }

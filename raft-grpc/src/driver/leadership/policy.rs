@@ -100,16 +100,17 @@ impl Policy {
 
     fn decide_handover(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
         let (status, voters) = (&seen.status, self.eligibility.voters());
-        // This comes before the early return, because it also updates `handover.is_pending`.
+        // `poll_preferred` must run in every check, because it also updates `handover.is_pending`.
         let preferred = self.handover.poll_preferred(seen, voters);
         if !seen.leads() || self.handover.is_paused(seen.now) {
             return LeadershipDecision::Stay;
         }
         match self.reason_to_give_way() {
-            // No other voter has applied the entry, so it may be slow on every node.
+            // This node's state machine stands still, but no other voter is ahead of it. So the
+            // entry may be slow on every node.
             Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => LeadershipDecision::Stay,
-            // The watchdog makes such a leader step down instead. A handover goes to a voter that
-            // the leader reaches, and that voter may share the leader's trouble.
+            // This node's entries reach no majority. The watchdog makes such a leader step down
+            // instead: a voter that the leader still reaches may share the leader's trouble.
             Some(Unfit::LargePackets) => LeadershipDecision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
                 Some((to, obstacle)) if obstacle.is_none() => {

@@ -114,6 +114,8 @@ impl Watchdog {
         }
         match self.apply_stall.or(self.commit_stall) {
             Some(Stall::Apply) => Some(Unfit::StateMachine),
+            // Entries reach no majority, although heartbeats may. So large packets are taken as
+            // lost.
             Some(Stall::Replication) => Some(Unfit::LargePackets),
             // A commit stall does not count against this node: its entries reach the others, which
             // do not store them.
@@ -168,7 +170,8 @@ impl Watchdog {
         self.stall().is_some() || self.log_end.is_some() || self.unreached_at.is_some()
     }
 
-    /// Row 6: whether a leader that proposals do not reach is to blame.
+    /// Row 6: whether a follower's proposals were lost, and this leader's links are to blame. That
+    /// is so if a majority answers heartbeats, but large packets pass to no majority.
     fn is_unreachable(&self, seen: &LeadershipObservation) -> bool {
         let members = &seen.status.membership;
         let passes_large_packets = |id| seen.is_active(id) && !seen.link(id).loses_large_packets;
@@ -181,7 +184,7 @@ impl Watchdog {
         now.since(standstill.since) >= self.stall_timeout.saturating_mul(SHARED_STALL_FACTOR)
     }
 
-    /// Whether slow commits cannot explain the standstill either.
+    /// Whether the standstill is long, and also longer than slow commits can explain.
     fn is_unusually_long(&self, standstill: StuckIndex, seen: &LeadershipObservation) -> bool {
         seen.now.since(standstill.since) >= seen.allow_for_latency(self.stall_timeout)
             && self.is_long_stall(standstill, seen.now)
@@ -191,6 +194,7 @@ impl Watchdog {
     /// meanwhile. A new leader's first entry needs no room, so growth is no sign of recovery.
     fn detect_overdue_segment(&mut self, seen: &LeadershipObservation) -> bool {
         let end = seen.status.last.index;
+        // The end of the log is expected to advance only while the log waits for a segment.
         let goal = if seen.awaits_segment { end.next() } else { end };
         self.log_end = StuckIndex::track(self.log_end, end, goal, seen.now);
         let Some(standstill) = self.log_end else { return false };
@@ -248,6 +252,7 @@ impl Watchdog {
             status.membership.is_quorum(|id| id != status.id && counts(id))
         };
         let answers = |id| seen.is_active(id);
+        let every_voter = |_| true;
         let has_stored_more =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
         // A snapshot for a peer comes from this node's disk. That disk may hang, if it has stored
@@ -259,15 +264,15 @@ impl Watchdog {
                     it.id == id && matches!(it.replication_state, ReplicationState::Snapshot { .. })
                 })
         };
-        let is_due = self.is_long_stall(standstill, now) && !is_on_probation;
+        let may_step_down_on_suspicion = self.is_long_stall(standstill, now) && !is_on_probation;
         match stall {
             // Row 1.
             Stall::Replication if others_are_majority(&answers) => true,
             // Row 2. A voter that this node does not hear may still reach the others.
-            Stall::Replication => is_due && others_are_majority(&|_| true),
+            Stall::Replication => may_step_down_on_suspicion && others_are_majority(&every_voter),
             // Row 3.
             Stall::Commit => {
-                is_due
+                may_step_down_on_suspicion
                     && others_are_majority(&|id| {
                         has_stored_more(id) || !answers(id) || awaits_own_disk(id)
                     })

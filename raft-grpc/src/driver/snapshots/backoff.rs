@@ -8,8 +8,8 @@ use tokio::time::Instant;
 /// The shortest pause and the longest.
 pub(super) type BackoffBounds = RangeInclusive<Duration>;
 
-/// After the disk had no room. Room can come at any moment, so these pauses are short: no longer
-/// than those with which a shared log repeats its request that a group drop entries.
+/// After the disk had no room. Room can come at any moment, so these pauses are short. A log that
+/// many groups share asks them again and again to drop entries, and pauses at least as long.
 pub(super) const AFTER_DISK: BackoffBounds = Duration::from_millis(100)..=Duration::from_secs(30);
 
 /// After an error of the state machine. If that error persists, the fix is usually a new release.
@@ -34,7 +34,7 @@ impl SnapshotBackoff {
         self.not_before = Some(Instant::now() + self.pause);
     }
 
-    /// The end of the pause, while it lasts.
+    /// When the pause ends. `None` if there is no pause at the moment.
     pub(super) fn until(&self) -> Option<Instant> {
         self.not_before.filter(|end| Instant::now() < *end)
     }

@@ -49,8 +49,9 @@ impl SnapshotJob {
             Ok(Some(content)) => {
                 self.write(content, is_copy, started).map(WorkerResult::SnapshotTaken)
             }
-            // The sync has not reached the snapshot's index. The driver then asks for a copy.
+            // The synced files end before the snapshot's index. The driver then asks for a copy.
             Ok(None) => Ok(WorkerResult::SyncFellShort),
+            // The state machine has found the disk of its own files full.
             Err(error) if error.is_disk_full() => {
                 tracing::warn!(node = %self.id, "no snapshot as of {position}, and the log grows: {error}");
                 Ok(WorkerResult::SnapshotTaken(Err(SnapshotFailure::disk(error))))
@@ -70,43 +71,9 @@ impl SnapshotJob {
         let Self { id, store, base, cancelled, traffic, seconds } = self;
         let position = base.position;
 
-        // The outer error is that of the store, and the inner one that of the state machine.
-        let written = store.create(base).and_then(|writer| {
-            let mut out = CancellableWriter {
-                writer,
-                store_error: None,
-                first_bytes: Vec::new(),
-                cancelled: &cancelled,
-                pacer: WritePacer::new(&traffic),
-            };
-            let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &mut out);
-            let outcome = capture.write(&mut buffered).and_then(|()| buffered.flush());
-            // A dropped `BufWriter` writes what it still holds, which must not happen after an
-            // error. Taking it apart avoids that.
-            let _unwanted = buffered.into_parts();
-
-            // A failure of the store or a cancellation also makes the capture fail, so these two
-            // causes come first.
-            let CancellableWriter { writer, store_error, first_bytes, .. } = out;
-            match (store_error, outcome) {
-                (Some(error), _) => Err(error),
-                (None, _) if cancelled.load(Ordering::Relaxed) => {
-                    Ok(Err(SnapshotFailure::state_machine(STOPPING)))
-                }
-                // A file with only `MARKER` means that the state is on the state machine's own
-                // disk. A copy with these very bytes would be taken for that, and never restored.
-                (None, Ok(())) if is_copy && first_bytes == MARKER => {
-                    let error = "the state machine wrote what only this library may write";
-                    tracing::error!(node = %id, "no snapshot: {error}");
-                    Ok(Err(SnapshotFailure::state_machine(error)))
-                }
-                (None, Ok(())) => writer.finish().map(Ok),
-                (None, Err(error)) => {
-                    tracing::error!(node = %id, "the state machine cannot write a snapshot: {error}");
-                    Ok(Err(SnapshotFailure::of_capture(&error)))
-                }
-            }
-        });
+        let written = store
+            .create(base)
+            .and_then(|writer| write_capture(id, capture, is_copy, writer, &cancelled, &traffic));
 
         match written {
             Ok(Ok(snapshot)) => {
@@ -118,11 +85,58 @@ impl SnapshotJob {
                 Ok(Ok(snapshot))
             }
             Ok(Err(failure)) => Ok(Err(failure)),
+            // The store lacks disk space or file descriptors, which may pass.
             Err(error) if error.is_shortage() => {
                 tracing::warn!(node = %id, "no snapshot as of {position}, and the log grows: {error}");
                 Ok(Err(SnapshotFailure::disk(error)))
             }
             Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Writes the capture to the file, and finishes the file. `Err` is a failure of the store.
+/// `Ok(Err(_))` is a failure of the state machine, or a cancellation.
+fn write_capture(
+    id: NodeId,
+    capture: Capture,
+    is_copy: bool,
+    writer: SnapshotWriter,
+    cancelled: &AtomicBool,
+    traffic: &Traffic,
+) -> Result<SnapshotResult, WalError> {
+    let mut out = CancellableWriter {
+        writer,
+        store_error: None,
+        first_bytes: Vec::new(),
+        cancelled,
+        pacer: WritePacer::new(traffic),
+    };
+    let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &mut out);
+    let outcome = capture.write(&mut buffered).and_then(|()| buffered.flush());
+    // A dropped `BufWriter` writes what it still holds, which must not happen after an
+    // error. Taking it apart avoids that.
+    let _unwanted = buffered.into_parts();
+
+    // A failure of the store or a cancellation also makes the capture fail, so these two
+    // causes come first.
+    let CancellableWriter { writer, store_error, first_bytes, .. } = out;
+    match (store_error, outcome) {
+        (Some(error), _) => Err(error),
+        (None, _) if cancelled.load(Ordering::Relaxed) => {
+            Ok(Err(SnapshotFailure::state_machine(STOPPING)))
+        }
+        // A file with only `MARKER` means that the state is on the state machine's own
+        // disk. A copy with these very bytes would be taken for that, and never restored.
+        (None, Ok(())) if is_copy && first_bytes == MARKER => {
+            let error = "the state machine wrote what only this library may write";
+            tracing::error!(node = %id, "no snapshot: {error}");
+            Ok(Err(SnapshotFailure::state_machine(error)))
+        }
+        (None, Ok(())) => writer.finish().map(Ok),
+        (None, Err(error)) => {
+            tracing::error!(node = %id, "the state machine cannot write a snapshot: {error}");
+            Ok(Err(SnapshotFailure::of_capture(&error)))
         }
     }
 }
