@@ -214,7 +214,8 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
         // A past state of a stopped node, or any state of an archive.
         BackupCommand::Save { file, data_dir: Some(dir), past, .. }
         | BackupCommand::Save { file, archive: Some(dir), past, .. } => save_offline(file, |to| {
-            past.replay(dir).and_then(|it| write_file(to, |file| it.write(file)))
+            let replay = past.replay(dir)?;
+            write_file(to, |file| replay.write(file))
         }),
         BackupCommand::Save { past, .. } if past.is_given() => {
             let message =
@@ -233,7 +234,8 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
             if !stale {
                 missing_logs::warn_of_missing_logs(&client).await;
             }
-            saved.map_err(|error| error.into_failure(client.guessing))
+            let uses_default_endpoints = client.guessing;
+            saved.map_err(|error| error.into_failure(uses_default_endpoints))
         }
         BackupCommand::Verify { file } if file.is_dir() => verify_archive(file),
         BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
@@ -284,15 +286,17 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
         let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         if file == Path::new("-") {
             console::make_private(&io::stdout());
-            download_to_stdout(client, path, false, BUFFER_BYTES).await
+            let is_useful_in_part = false;
+            download_to_stdout(client, path, is_useful_in_part, BUFFER_BYTES).await
         } else {
             let check = if stale { verify_backup_of_one_node } else { verify };
             download(client, path, file, PRIVATE, check).await
         }
     };
     match save_from(client, stale).await {
-        // The cluster may be unable to elect a leader, because its nodes have lost their log files.
-        // Their memory still has the state, so a stale backup of the best one is the fallback.
+        // The nodes have refused the request, or could not be reached. They may be unable to elect
+        // a leader because they have lost their log files. Their memory still has the state, so the
+        // fallback is a stale backup of the most up-to-date node.
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
             let Some(BackupSource { node, address, doubt }) =
                 missing_logs::find_backup_source(client).await
@@ -308,7 +312,8 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
                     other nodes' data, and see \"A data directory was deleted\" in the manual"
                 ));
             }
-            save_from(&client.with_endpoints(vec![address]), true).await
+            let stale = true;
+            save_from(&client.with_endpoints(vec![address]), stale).await
         }
         saved => saved,
     }
@@ -367,8 +372,8 @@ fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'s
         let exit_code = exit::code_of_rescue(&error);
         Failure { exit_code, message: format!("{}: {error}", dir.display()) }
     })?;
-    if let Some(lost) = lost {
-        tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
+    if let Some(last_lost) = lost {
+        tell(&format!("its disk has lost entries, up to {last_lost}: another node may have them"));
     }
     let head = BackupHead { cluster, position, taken: timestamp };
     tell_last_entry(&head);

@@ -45,6 +45,7 @@ const BLOCK_LINES: usize = 10_000;
 
 /// While `backup follow` runs, a moment shows in its archive within this time.
 const LAG_MAX: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) const HELP: &str = "\
 Times are in UTC. An import has one line. `restore-board --undo` takes the INDEX.
@@ -83,9 +84,15 @@ pub(super) struct HistoryArgs {
 impl HistoryArgs {
     /// Whether the entry lies between `--since` and `--until`, both included.
     fn includes(&self, entry: EntryId) -> bool {
-        self.since.is_none_or(|it| !it.previous().includes(entry))
-            && self.until.is_none_or(|it| it.includes(entry))
+        let is_too_early = self.since.is_some_and(|since| is_before(entry, since));
+        let is_too_late = self.until.is_some_and(|until| !until.includes(entry));
+        !is_too_early && !is_too_late
     }
+}
+
+/// Whether the entry has a lower index, or an earlier time, than the point.
+const fn is_before(entry: EntryId, point: Point) -> bool {
+    point.previous().includes(entry)
 }
 
 /// Opens the source. If it ends before `--until`, a running `backup follow` gets a moment to catch
@@ -105,7 +112,7 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
             ));
             return Ok(source);
         }
-        sleep(LAG_MAX / 20).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -113,7 +120,7 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
 fn end_if_before(source: &Source, point: Option<Point>) -> Option<EntryId> {
     let end = source.manifest.spans.last().map(Span::last_moment);
     match (end, point) {
-        (Some(end), Some(point)) if point.previous().includes(end) => Some(end),
+        (Some(end), Some(point)) if is_before(end, point) => Some(end),
         _ => None,
     }
 }
@@ -127,7 +134,7 @@ pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
         lines: Vec::new(),
         imports: BTreeMap::new(),
         knows_board: false,
-        before: None,
+        board_before: None,
         late_start: None,
     };
 
@@ -144,7 +151,8 @@ pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
     };
     // Even after a failure, print the lines that the replay has found.
     if replay.is_some() {
-        history.print_block(true);
+        let is_last = true;
+        history.print_block(is_last);
     }
     if let Some(start) = history.late_start.map(format_moment) {
         print_progress(&format!("warning: the history begins late, and lacks all up to {start}"));
@@ -182,15 +190,15 @@ struct History<'a> {
     /// Whether the board of `--board` has existed, or a command has named it.
     knows_board: bool,
     /// The board of the current command, as it was before that command.
-    before: Option<BoardSummary>,
-    /// Set if the source lacks the beginning of the log, to the last entry that it lacks. It causes
-    /// a warning only if the list stays empty, so the first printed line clears it.
+    board_before: Option<BoardSummary>,
+    /// If the source lacks the beginning of the log, the last entry that it lacks. The operator is
+    /// warned of that only if the list stays empty, so the first printed line clears this field.
     late_start: Option<EntryId>,
 }
 
 impl Observer for History<'_> {
     fn before(&mut self, state: &Leaderboard, _: EntryId, logged: &Logged<'_>) {
-        self.before = BoardSummary::before(state, &logged.command.action);
+        self.board_before = BoardSummary::before(state, &logged.command.action);
     }
 
     fn applied(
@@ -200,7 +208,7 @@ impl Observer for History<'_> {
         logged: &Logged<'_>,
         response: &Response,
     ) -> Result<(), Failure> {
-        let (action, provenance) = (&logged.command.action, logged.command.provenance);
+        let action = &logged.command.action;
         let is_other_board = match (self.args.board.as_deref(), action.board()) {
             (Some(wanted), Some(named)) => wanted != named,
             _ => false,
@@ -211,72 +219,31 @@ impl Observer for History<'_> {
         }
         self.knows_board |= action.board().is_some();
 
-        let board = || action.board().map(str::to_owned);
-        let line = |change, details| Line {
-            entry,
-            key: provenance.key_name.map(str::to_owned),
-            board: board(),
-            change,
-            details,
-        };
-        let (outcomes, player) = (response.outcomes.as_slice(), self.args.player.as_deref());
-        let is_overwrite = matches!(action, Action::Overwrite { .. });
-        let has_scores =
-            is_overwrite || matches!(action, Action::Vote { .. } | Action::Submit { .. });
-        let lists_scores = self.args.scores || player.is_some();
-        if is_overwrite && lists_scores {
-            // The command sets rows directly, and the list is one of scores.
-            let change = self.describe_overwrite_of_player(state, action, outcomes);
-            self.lines.extend(change.map(|change| line(change, Details::None)));
-        } else if !has_scores {
-            // A command without scores: a change, such as a ban or a deleted board.
-            let is_wanted = match player {
-                Some(player) => names_player(action, player),
-                None => !is_routine(&logged.command),
-            };
-            if !self.args.scores
-                && is_wanted
-                && let Some(change) = describe(self.before.as_ref(), state, action, response)
-            {
-                let undone = undo_record(action, response).map(|it| it.items().collect());
-                self.lines.push(line(change, undone.map_or(Details::None, Details::Undo)));
-            }
-        } else if lists_scores {
-            // Votes or submissions in a list of scores: each score gets a line.
-            let (scores, board) = (action.scores(), board_of(state, action));
-            let listed = if self.args.includes(entry) { &*scores } else { &[] };
-            // A command has an outcome for each score, or a single one for all: hence `cycle`.
-            for (score, &outcome) in listed.iter().zip(outcomes.iter().cycle()) {
-                if player.is_none_or(|it| it == score.player)
-                    && (outcome.is_ok() || !self.args.scores)
-                {
-                    let details = Details::of_score(score, outcome);
-                    self.lines.push(line(describe_score(board, score, outcome), details));
+        let outcomes = response.outcomes.as_slice();
+        let lists_scores = self.args.scores || self.args.player.is_some();
+        match action {
+            // An overwrite sets rows directly, instead of submitting scores.
+            Action::Overwrite { .. } if lists_scores => {
+                if let Some(change) = self.describe_overwrite_of_player(state, action, outcomes) {
+                    self.lines.push(line_of(entry, logged, change, Details::None));
                 }
             }
-        } else if let Some(import) = provenance.import
-            && outcomes.iter().any(Result::is_ok)
-        {
-            // A part of an import in the list of changes. With the offset 0 a new import begins,
-            // even if an earlier import had the same number.
-            if provenance.import_offset == Some(0) {
-                self.imports.remove(&(import, board()));
+            Action::Vote { .. } | Action::Submit { .. } if lists_scores => {
+                self.add_scores(state, entry, logged, outcomes);
             }
-            let import = self.imports.entry((import, board())).or_default();
-            let (at, scores) = import.line.get_or_insert_with(|| {
-                self.lines.push(line(String::new(), Details::None));
-                (self.lines.len() - 1, 0)
-            });
-            *scores += outcomes.iter().flatten().count() as u64;
-            let what = if import.is_continued { "more score" } else { "score" };
-            self.lines[*at].change = describe_import(action, &pluralize(*scores, what));
+            // The list of changes has only those scores that belong to an import.
+            Action::Overwrite { .. } | Action::Vote { .. } | Action::Submit { .. } => {
+                self.add_import_part(entry, logged, outcomes);
+            }
+            _ => self.add_change(state, entry, logged, response),
         }
 
         if !lists_scores {
             self.add_automatic_seals(state, entry, action);
         }
         if self.lines.len() >= BLOCK_LINES {
-            self.print_block(false);
+            let is_last = false;
+            self.print_block(is_last);
         }
         Ok(())
     }
@@ -289,34 +256,117 @@ impl Observer for History<'_> {
 
 impl History<'_> {
     /// Replays the source up to `--until`, and collects the lines. It continues `replay` if there
-    /// is one. Otherwise it begins at the last base before `--since`, or else at the oldest base.
+    /// is one, and begins it otherwise.
     fn list(&mut self, source: &Source, replay: &mut Option<Replay>) -> Result<(), Failure> {
-        let resolve = |point: Option<Point>| source.resolve(Some(point?)).ok();
         let replay = match replay {
             Some(replay) => replay,
-            None => {
-                let (bases, since) = (&source.manifest.bases, self.args.since.map(Point::previous));
-                let since = resolve(since).unwrap_or(0);
-                let base = bases.iter().rfind(|it| it.index <= since).unwrap_or(&bases[0]);
-                let start = Replay::at(source, base.index)?;
-                // Warn at once if the oldest base is later than the time that was asked for.
-                let wanted = self.args.since.map(|it| ("--since", it.previous()));
-                if let Some((option, point)) = wanted.or(self.args.until.map(|it| ("--until", it)))
-                    && !point.includes(start.last)
-                {
-                    let start = format_moment(start.last);
-                    print_progress(&format!(
-                        "warning: the list begins after {option}, and lacks all up to {start}"
-                    ));
-                } else if self.args.since.is_none() && start.last.index > 0 {
-                    self.late_start = Some(start.last);
-                }
-                replay.insert(start)
-            }
+            None => replay.insert(self.begin_replay(source)?),
         };
         let wanted = self.args.board.as_deref();
         self.knows_board |= replay.state.boards().any(|it| Some(it.id().as_str()) == wanted);
-        replay.run_through(source, resolve(self.args.until).unwrap_or(u64::MAX), self)
+        let through = index_at(source, self.args.until).unwrap_or(u64::MAX);
+        replay.run_through(source, through, self)
+    }
+
+    /// Loads the last base before `--since`, or else the oldest base. Warns if that base is later
+    /// than the time that was asked for.
+    fn begin_replay(&mut self, source: &Source) -> Result<Replay, Failure> {
+        let bases = &source.manifest.bases;
+        let before_since = self.args.since.map(Point::previous);
+        let latest_start = index_at(source, before_since).unwrap_or(0);
+        let base = bases.iter().rfind(|it| it.index <= latest_start).unwrap_or(&bases[0]);
+        let start = Replay::at(source, base.index)?;
+
+        let earliest_option = match (before_since, self.args.until) {
+            (Some(point), _) => Some(("--since", point)),
+            (None, Some(point)) => Some(("--until", point)),
+            (None, None) => None,
+        };
+        if let Some((option, point)) = earliest_option
+            && !point.includes(start.last)
+        {
+            let start = format_moment(start.last);
+            print_progress(&format!(
+                "warning: the list begins after {option}, and lacks all up to {start}"
+            ));
+        } else if self.args.since.is_none() && start.last.index > 0 {
+            self.late_start = Some(start.last);
+        }
+        Ok(start)
+    }
+
+    /// Adds the line of a command without scores, such as a ban or the deletion of a board.
+    fn add_change(
+        &mut self,
+        state: &Leaderboard,
+        entry: EntryId,
+        logged: &Logged<'_>,
+        response: &Response,
+    ) {
+        let action = &logged.command.action;
+        let is_wanted = match self.args.player.as_deref() {
+            Some(player) => names_player(action, player),
+            None => !is_routine(&logged.command),
+        };
+        if !self.args.scores
+            && is_wanted
+            && let Some(change) = describe(self.board_before.as_ref(), state, action, response)
+        {
+            let details = match undo_record(action, response) {
+                Some(record) => Details::Undo(record.items().collect()),
+                None => Details::None,
+            };
+            self.lines.push(line_of(entry, logged, change, details));
+        }
+    }
+
+    /// Adds a line for each wanted score of a vote or a submission.
+    fn add_scores(
+        &mut self,
+        state: &Leaderboard,
+        entry: EntryId,
+        logged: &Logged<'_>,
+        outcomes: &[Outcome],
+    ) {
+        if !self.args.includes(entry) {
+            return;
+        }
+        let action = &logged.command.action;
+        let (scores, board) = (action.scores(), board_of(state, action));
+        // A command has an outcome for each score, or a single one for all: hence `cycle`.
+        for (score, &outcome) in scores.iter().zip(outcomes.iter().cycle()) {
+            let is_wanted_player = self.args.player.as_deref().is_none_or(|it| it == score.player);
+            // `--scores` lists only the scores that have counted.
+            let is_wanted_outcome = outcome.is_ok() || !self.args.scores;
+            if is_wanted_player && is_wanted_outcome {
+                let details = Details::of_score(score, outcome);
+                let change = describe_score(board, score, outcome);
+                self.lines.push(line_of(entry, logged, change, details));
+            }
+        }
+    }
+
+    /// If the command is a part of an import, adds its accepted scores to the import's line.
+    fn add_import_part(&mut self, entry: EntryId, logged: &Logged<'_>, outcomes: &[Outcome]) {
+        let (action, provenance) = (&logged.command.action, logged.command.provenance);
+        let Some(number) = provenance.import else { return };
+        let accepted = outcomes.iter().filter(|outcome| outcome.is_ok()).count() as u64;
+        if accepted == 0 {
+            return;
+        }
+        let key = (number, action.board().map(str::to_owned));
+        // With the offset 0 a new import begins, even if an earlier import had the same number.
+        if provenance.import_offset == Some(0) {
+            self.imports.remove(&key);
+        }
+        let import = self.imports.entry(key).or_default();
+        let (at, scores) = import.line.get_or_insert_with(|| {
+            self.lines.push(line_of(entry, logged, String::new(), Details::None));
+            (self.lines.len() - 1, 0)
+        });
+        *scores += accepted;
+        let what = if import.is_continued { "more score" } else { "score" };
+        self.lines[*at].change = describe_import(action, &pluralize(*scores, what));
     }
 
     /// What an overwrite has made of the score of `--player`. An overwrite is no submission, so
@@ -364,6 +414,18 @@ impl History<'_> {
             }
         }
     }
+}
+
+/// The last index of the state at `point`. `None` if no point is given, or the source cannot tell.
+fn index_at(source: &Source, point: Option<Point>) -> Option<u64> {
+    let point = point?;
+    source.resolve(Some(point)).ok()
+}
+
+fn line_of(entry: EntryId, logged: &Logged<'_>, change: String, details: Details) -> Line {
+    let key = logged.command.provenance.key_name.map(str::to_owned);
+    let board = logged.command.action.board().map(str::to_owned);
+    Line { entry, key, board, change, details }
 }
 
 fn describe_import(part: &Action<'_>, scores: &str) -> String {

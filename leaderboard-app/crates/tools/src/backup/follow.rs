@@ -20,6 +20,7 @@ use clap::Args;
 use leaderboard_app_ops::duration::parse_duration;
 use leaderboard_app_ops::health::BackupTrouble;
 use leaderboard_app_state::log::batch::EntryId;
+use raft_env::Disk;
 use raft_env::sync::lock;
 use raft_wal::{FileDisk, OpenError};
 use tokio::sync::watch;
@@ -95,14 +96,9 @@ pub(super) async fn run(args: &FollowArgs) -> Result<(), Failure> {
     let FollowArgs { keep, expire_now: expires_now, base_interval, .. } = *args;
     let options = Options { keep, expires_now, base_interval };
     let opened = blocking(move || {
-        let real = || match FileDisk::open(&dir) {
-            Ok(disk) => Ok(Arc::new(disk) as _),
-            Err(OpenError::Locked { .. }) => Err(io::Error::other("another process writes to it")),
-            Err(error) => Err(io::Error::other(error)),
-        };
         let disk = match raft_env::disk(&dir) {
             Some(simulated) => simulated,
-            None => real()?,
+            None => open_real_disk(&dir)?,
         };
         Writer::open(&dir, disk, options)
     });
@@ -117,9 +113,22 @@ pub(super) async fn run(args: &FollowArgs) -> Result<(), Failure> {
     }
 }
 
+fn open_real_disk(dir: &Path) -> io::Result<Arc<dyn Disk>> {
+    match FileDisk::open(dir) {
+        Ok(disk) => Ok(Arc::new(disk)),
+        Err(OpenError::Locked { .. }) => Err(io::Error::other("another process writes to it")),
+        Err(error) => Err(io::Error::other(error)),
+    }
+}
+
 fn archive_failure(dir: &Path, error: &io::Error) -> Failure {
     let exit_code = if DirectoryRefusal::of(error).is_some() { REFUSED_FOR_SAFETY } else { FAILED };
     Failure { exit_code, ..file_failure(dir, error) }
+}
+
+fn read_machine_clocks(opened: Instant) -> MachineClocks {
+    let wall = raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
+    MachineClocks { wall_ms: wall.as_millis() as u64, uptime: opened.elapsed() }
 }
 
 async fn blocking<T: Send + 'static>(
@@ -166,6 +175,27 @@ struct WriteFailure {
     report_from: Instant,
 }
 
+impl WriteFailure {
+    /// The failure after `error`. `earlier` is the failure of the write before, if that has failed
+    /// too. Returns `None` if the backup must stop.
+    fn after(error: &io::Error, earlier: Option<Self>) -> Option<Self> {
+        match DirectoryRefusal::of(error) {
+            // The directory was unmounted or moved, and may come back.
+            Some(DirectoryRefusal::Displaced(_)) => {
+                Some(Self { trouble: BackupTrouble::Displaced, report_from: Instant::now() })
+            }
+            // Another archive may have taken the place of this one.
+            Some(_) => None,
+            // An ordinary error of the disk is reported only if it lasts.
+            None => {
+                let if_first = Instant::now() + UNWRITABLE_TIME;
+                let report_from = earlier.map_or(if_first, |it| it.report_from);
+                Some(Self { trouble: BackupTrouble::Unwritable, report_from })
+            }
+        }
+    }
+}
+
 /// How far one batch has brought the archive.
 #[derive(PartialEq)]
 enum Copied {
@@ -197,67 +227,51 @@ impl BackupFollower {
 
     /// Copies the log batch by batch. Returns only with a failure that no retry can mend.
     async fn copy_log(&self, mut reader: LogReader, dir: &Path) -> Failure {
-        let (opened, mut log, mut is_at_end) = (Instant::now(), HealthLog::default(), false);
+        let opened = Instant::now();
+        let mut health_log = HealthLog::default();
+        let mut is_at_end = false;
         let mut failing = None::<WriteFailure>;
         loop {
             let ArchiveProgress { end, has_base, trouble, .. } = *self.progress.borrow();
-            let lasting = match failing {
+            let write_trouble = match failing {
                 Some(it) if it.report_from <= Instant::now() => Some(it.trouble),
                 _ => None,
             };
-            let report = match lasting.or(trouble) {
+            let report = match write_trouble.or(trouble) {
                 Some(trouble) => Report::Trouble(trouble),
                 None if is_at_end && has_base => Report::Current,
                 None => Report::Nothing,
             };
             if is_at_end {
-                log.tell(report, end);
+                health_log.tell(report, end);
             }
 
             let copied = match reader.read(end, report).await {
                 Err(ReadError::Refused(failure)) => return failure,
                 Err(ReadError::Unavailable(why)) => Err(format!("cannot read the log: {why}")),
                 Ok(batch) => {
-                    let wall =
-                        raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
-                    let clocks = MachineClocks {
-                        wall_ms: wall.as_millis() as u64,
-                        uptime: opened.elapsed(),
-                    };
-                    let is_last = batch.complete_at_ms.is_some();
+                    let clocks = read_machine_clocks(opened);
+                    let reaches_end_of_log = batch.complete_at_ms.is_some();
                     let directories = reader.directories.clone();
-                    let stored = self.write(move |it| it.store(&batch, directories, clocks)).await;
-                    failing = match &stored {
-                        Ok(()) => None,
-                        Err(error) => match DirectoryRefusal::of(error) {
-                            // The directory was unmounted or moved, and may come back.
-                            Some(DirectoryRefusal::Displaced(_)) => Some(WriteFailure {
-                                trouble: BackupTrouble::Displaced,
-                                report_from: Instant::now(),
-                            }),
-                            // Another archive may have taken the place of this one.
-                            Some(_) => return archive_failure(dir, error),
-                            None => {
-                                let if_first = Instant::now() + UNWRITABLE_TIME;
-                                let report_from = failing.map_or(if_first, |it| it.report_from);
-                                Some(WriteFailure {
-                                    trouble: BackupTrouble::Unwritable,
-                                    report_from,
-                                })
-                            }
-                        },
-                    };
-                    match stored {
-                        Ok(()) if is_last => Ok(Copied::ToEndOfLog),
-                        Ok(()) => Ok(Copied::Partly),
-                        Err(why) => Err(format!("cannot write the archive: {why}")),
+                    match self.write(move |it| it.store(&batch, directories, clocks)).await {
+                        Ok(()) => {
+                            failing = None;
+                            Ok(if reaches_end_of_log { Copied::ToEndOfLog } else { Copied::Partly })
+                        }
+                        Err(error) => {
+                            let Some(failure) = WriteFailure::after(&error, failing) else {
+                                return archive_failure(dir, &error);
+                            };
+                            failing = Some(failure);
+                            Err(format!("cannot write the archive: {error}"))
+                        }
                     }
                 }
             };
 
             is_at_end = copied == Ok(Copied::ToEndOfLog);
             if let Err(why) = &copied {
-                log.warn(&format!("{why}; trying again"));
+                health_log.warn(&format!("{why}; trying again"));
             }
             if copied != Ok(Copied::Partly) {
                 sleep(INTERVAL).await;
@@ -266,12 +280,14 @@ impl BackupFollower {
     }
 
     async fn scrub(&self) -> Infallible {
+        const FROM_START: u64 = 0;
         loop {
             let begun = Instant::now();
             // The reading happens between `begin_scrub` and `end_scrub`, without the writer's lock.
             // An error is ignored: if the directory cannot be read, the other loops say so.
             if let Ok(scrub) = self.write(Writer::begin_scrub).await
-                && let Ok((damage, scrub)) = blocking(|| Ok((scrub.find_damage(0)?, scrub))).await
+                && let Ok((damage, scrub)) =
+                    blocking(|| Ok((scrub.find_damage(FROM_START)?, scrub))).await
             {
                 let end = move |it: &mut Writer| {
                     it.end_scrub(&scrub, damage);
@@ -305,9 +321,8 @@ impl BackupFollower {
                     pause = BASE_PAUSE_MAX.min(2 * pause);
                 }
             }
-            // Wait for the writer's next progress before another base is taken. That usually comes
-            // from a new batch, which shows that the cluster is still there, and still the same.
-            // A scrub also ends the wait, and shows nothing about the cluster.
+            // Take no other base until the writer is used again. Usually it then stores a batch,
+            // which shows that the cluster is still there, and still the same.
             progress.mark_unchanged();
             let _ = progress.changed().await; // The sender is in `self`.
         }
@@ -325,11 +340,13 @@ impl BackupFollower {
             RequestError::Failed(Failure { exit_code: FAILED, message: why.to_string() })
         };
         let mut file = self.write(Writer::begin_base).await.map_err(failed)?;
+        let last_event_id = None;
         let (head, mut body) =
-            client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_parts();
+            client.open_stream(endpoint, "/v1/backup", last_event_id, limit).await?.into_parts();
         let directories = directories_in(&head.headers);
         let is_other_restore = self.write(move |it| Ok(it.directories().excludes(&directories)));
         if is_other_restore.await.map_err(failed)? {
+            // With `NotSent`, the caller goes on to the next endpoint.
             let why = "it belongs to another restore of the same backup";
             return Err(RequestError::NotSent(why.to_owned()));
         }

@@ -43,6 +43,9 @@ pub(super) enum Report {
     Trouble(BackupTrouble),
 }
 
+/// The id of the archive's cluster, and the archive's last entry.
+type ArchiveEnd = (u128, EntryId);
+
 pub(super) struct LogReader {
     client: Client,
     /// The directories of the restored cluster that has sent the last batch. Empty if unknown.
@@ -54,30 +57,30 @@ impl LogReader {
         Self { client: client.with_pool_size(1), directories }
     }
 
-    /// Reads the next batch. `after` is the archive's cluster id and last entry, or `None` for a
-    /// new archive.
+    /// Reads the batch that follows the archive's end, `after`, which is `None` for a new archive.
     ///
-    /// For a new archive the batch begins at the end of the log. It also does if no node has the
-    /// entries after `after` any more, which leaves a gap in the archive.
+    /// For a new archive, the batch begins at the end of the cluster's log. The batch also begins
+    /// there if no node has the archive's next entries any more, which leaves a gap in the archive.
     pub(super) async fn read(
         &mut self,
-        after: Option<(u128, EntryId)>,
+        after: Option<ArchiveEnd>,
         report: Report,
     ) -> Result<LogBatch, ReadError> {
         let (mut answer_with_gap, mut error) = (None, None);
         let mut attempts_left = self.client.endpoints.len().max(ATTEMPTS_MIN);
-        let mut limit = FIRST_TIMEOUT;
+        let mut time_limit = FIRST_TIMEOUT;
+        // The index of the endpoint to ask.
         let mut place = self.client.current_place();
         loop {
             let endpoint = self.client.endpoints[place].as_str();
             // A new archive takes the cluster of its first batch for good, so it first checks that
             // the endpoints agree on the cluster.
             let checked = match after {
-                None => self.client.check_cluster_to_copy(endpoint, limit).await,
+                None => self.client.check_cluster_to_copy(endpoint, time_limit).await,
                 Some(_) => Ok(()),
             };
             let attempt = match checked {
-                Ok(()) => self.ask(place, after, report, limit).await,
+                Ok(()) => self.ask(place, after, report, time_limit).await,
                 // The endpoints belong to different clusters. Do not retry: a later check would
                 // pass as soon as the other cluster fails to answer once.
                 Err(RequestError::Failed(failure)) => return Err(ReadError::Refused(failure)),
@@ -94,15 +97,15 @@ impl LogReader {
                 }
                 // This node lacks the next entries, but another node may still have them.
                 Ok(answer) => answer_with_gap = Some(answer),
-                // A refusal replaces no earlier error, so the read ends as refused only if every
-                // attempt was refused.
+                // Keep the earlier error, so that the read ends as `Refused` only if every attempt
+                // was refused.
                 Err(ReadError::Refused(_)) if error.is_some() => {}
                 Err(why) => error = Some(why),
             }
 
             place = self.client.fail_over(place);
             attempts_left -= 1;
-            limit = self.client.timeout;
+            time_limit = self.client.timeout;
             if attempts_left == 0 {
                 return match answer_with_gap {
                     Some(answer) => Ok(self.accept(answer)),
@@ -115,8 +118,8 @@ impl LogReader {
 
     /// Remembers the directories of the batch's sender, and returns the batch.
     fn accept(&mut self, (batch, directories): (LogBatch, Directories)) -> LogBatch {
-        // A cluster with lower indexes was never restored. It has an id of its own, and needs no
-        // directories to be recognized.
+        // The indexes of a restored cluster are at least `RESTORED_INDEX_MIN`. Any other cluster
+        // has a unique id, and needs no directories to be recognized.
         if batch.last().index >= RESTORED_INDEX_MIN {
             self.directories = directories;
         }
@@ -127,7 +130,7 @@ impl LogReader {
     async fn ask(
         &self,
         place: usize,
-        after: Option<(u128, EntryId)>,
+        after: Option<ArchiveEnd>,
         report: Report,
         limit: Duration,
     ) -> Result<(LogBatch, Directories), ReadError> {
@@ -145,36 +148,46 @@ impl LogReader {
         };
 
         let endpoint = client.endpoints[place].as_str();
-        let unavailable = |why: String| ReadError::Unavailable(format!("{endpoint}: {why}"));
-        let refused = |exit_code, why: &str| {
-            ReadError::Refused(Failure { exit_code, message: format!("{endpoint} {why}") })
-        };
-        let other_cluster = || {
-            refused(
-                REFUSED_FOR_SAFETY,
-                "has the log of another cluster than this archive. Correct --endpoints; a new or restored cluster needs a new archive",
-            )
-        };
         let answer = client.get_with_headers(endpoint, &path, trouble, limit);
-        let (headers, bytes) = answer.await.map_err(|error| match error {
-            RequestError::Failed(failure) => ReadError::Refused(failure),
-            RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
-            RequestError::Refused(it) if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                let scopes = routes::READ_LOG.scopes().expect("the log has all data");
-                refused(FAILED, &format!("needs an API key with the scope {scopes} in LEADERBOARD_API_KEY: `leaderboard key new` makes one\nIt says: {}", it.detail))
-            }
-            other => unavailable(other.reason()),
-        })?;
+        let (headers, bytes) = answer.await.map_err(|error| read_error(endpoint, error))?;
 
-        let batch = LogBatch::read(&mut &*bytes).map_err(|why| unavailable(why.to_string()))?;
+        let batch = LogBatch::read(&mut &*bytes)
+            .map_err(|why| ReadError::Unavailable(format!("{endpoint}: {why}")))?;
         let directories = directories_in(&headers);
         let is_stranger = self.directories.excludes(&directories);
-        if after.is_none_or(|it| may_continue(it, &batch, is_stranger)) {
+        if after.is_none_or(|end| may_continue(end, &batch, is_stranger)) {
             Ok((batch, directories))
         } else {
-            Err(other_cluster())
+            Err(other_cluster(endpoint))
         }
     }
+}
+
+/// Decides whether a failed request to `endpoint` is a refusal, or may succeed another time.
+fn read_error(endpoint: &str, error: RequestError) -> ReadError {
+    match error {
+        // This command itself has failed, so another node cannot help.
+        RequestError::Failed(failure) => ReadError::Refused(failure),
+        RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(endpoint),
+        RequestError::Refused(it)
+            if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) =>
+        {
+            let scopes = routes::READ_LOG.scopes().expect("the log has all data");
+            let message = format!(
+                "{endpoint} needs an API key with the scope {scopes} in LEADERBOARD_API_KEY: `leaderboard key new` makes one\nIt says: {}",
+                it.detail
+            );
+            ReadError::Refused(Failure { exit_code: FAILED, message })
+        }
+        other => ReadError::Unavailable(format!("{endpoint}: {}", other.reason())),
+    }
+}
+
+fn other_cluster(endpoint: &str) -> ReadError {
+    let message = format!(
+        "{endpoint} has the log of another cluster than this archive. Correct --endpoints; a new or restored cluster needs a new archive"
+    );
+    ReadError::Refused(Failure { exit_code: REFUSED_FOR_SAFETY, message })
 }
 
 pub(super) fn directories_in(headers: &HeaderMap) -> Directories {
@@ -188,7 +201,7 @@ pub(super) fn directories_in(headers: &HeaderMap) -> Directories {
 /// An equal id is not enough: two restores of one backup share their id, and a lone node keeps its
 /// id when it loses entries. So the batch must follow `last` directly. After a gap no entry can be
 /// compared, so the batch must begin later, and the cluster must still have a known member.
-fn may_continue((cluster, last): (u128, EntryId), batch: &LogBatch, is_stranger: bool) -> bool {
+fn may_continue((cluster, last): ArchiveEnd, batch: &LogBatch, is_stranger: bool) -> bool {
     let EntryId { index, term, time_ms } = batch.previous;
     let follows_directly = batch.previous == last;
     let begins_later = index > last.index && term >= last.term && time_ms >= last.time_ms;

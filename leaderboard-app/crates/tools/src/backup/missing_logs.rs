@@ -33,10 +33,14 @@ pub(super) struct BackupSource {
 /// Warns of each endpoint that has a missing log. That matters after a successful backup too: the
 /// backup may come from a new, empty cluster, which other nodes have formed after a restart.
 pub(super) async fn warn_of_missing_logs(client: &Client) {
-    let probe = async |address: &NodeAddress| {
-        let refusal =
-            timeout(STATUS_TIMEOUT, client.probe_refusal(address.as_str())).await.ok()??;
-        (refusal.code == "log_missing").then(|| address.clone())
+    let probe = async |address: &NodeAddress| match timeout(
+        STATUS_TIMEOUT,
+        client.probe_refusal(address.as_str()),
+    )
+    .await
+    {
+        Ok(Some(refusal)) if refusal.code == "log_missing" => Some(address.clone()),
+        _ => None,
     };
     for address in join_all(client.endpoints.iter().map(probe)).await.into_iter().flatten() {
         tell(&format!(
@@ -90,23 +94,29 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     for &view in views.iter().filter(|view| last_log_position(view).is_some()) {
         clusters.entry((&view.cluster, &view.cluster_id)).or_default().push(view);
     }
-    let mut chosen = clusters.values().filter_map(|lost| {
-        let best = lost.iter().max_by_key(|view| last_log_position(view))?;
-        let voters = voter_ids(best);
-        let count = voters.iter().filter(|&&id| lost.iter().any(|it| it.node == id)).count();
-        if count > 0 && 2 * count >= voters.len() { Some(*best) } else { None }
-    });
+    let mut chosen = clusters.values().filter_map(|nodes| choose_in_cluster(nodes));
     let first = chosen.next()?;
     let is_ambiguous = chosen.next().is_some();
     if is_ambiguous { None } else { Some(first) }
+}
+
+/// `nodes` are the nodes of one cluster that have missing logs. Returns the most up-to-date one, if
+/// at least half of its voters are among them.
+fn choose_in_cluster<'a>(nodes: &[&'a ClusterView]) -> Option<&'a ClusterView> {
+    let best = nodes.iter().max_by_key(|view| last_log_position(view))?;
+    let voters = voter_ids(best);
+    let without_log = voters.iter().filter(|&&id| nodes.iter().any(|it| it.node == id)).count();
+    if without_log > 0 && 2 * without_log >= voters.len() { Some(*best) } else { None }
 }
 
 /// Why the memory of `source` may lack acknowledged writes, or `None` if it has them all.
 ///
 /// A log that would win an election has every acknowledged write (§5.4.1), and nodes with missing
 /// logs acknowledge no more. So a majority of the voters must *confirm* the source, with missing
-/// logs that end no later. Exactly half is too few: the other half may have gone on in a
-/// configuration with one voter more or less, of which `source` does not know.
+/// logs that end no later than the source's log.
+///
+/// Exactly half of the voters are too few. The other half may have gone on committing, in a
+/// configuration with one voter more or less that `source` does not know.
 fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static str> {
     let missing = source.missing_log().expect("a source has lost its log");
     if missing.joint {

@@ -13,6 +13,7 @@ use raft_wal::restore::WRITING;
 use crate::exit::Failure;
 
 const DIRECTORY_MODE: u32 = 0o700;
+const PARENT_MODE: u32 = 0o777;
 const LOCK: &str = "LOCK";
 
 /// Marks `dir` if it is new or empty, and runs `restore`. If that fails, the mark is removed.
@@ -23,13 +24,18 @@ pub(super) fn with_mark(
     let is_new = !dir.exists();
     // A simulated node has no real directory to mark. A directory that has files, or that cannot
     // be written, is left to the restore itself, which reports what is wrong with it.
-    if raft_env::is_simulated() || !(is_new || is_empty(dir)) || mark(dir).is_err() {
+    let can_mark = !raft_env::is_simulated() && (is_new || is_empty(dir));
+    if !can_mark {
+        return restore();
+    }
+    if mark(dir).is_err() {
         return restore();
     }
     restore().inspect_err(|_| {
         // `remove_dir` removes only an empty directory. That matters, because another restore may
         // be writing into the mark, or a node may hold the lock file in `dir`.
-        if fs::remove_dir(dir.join(WRITING)).is_ok() && is_new {
+        let is_unmarked = fs::remove_dir(dir.join(WRITING)).is_ok();
+        if is_unmarked && is_new {
             let _ = fs::remove_dir(dir);
         }
     })
@@ -43,7 +49,7 @@ fn is_empty(dir: &Path) -> bool {
 }
 
 fn mark(dir: &Path) -> io::Result<()> {
-    durable::create_directory(dir.parent().unwrap_or(dir), 0o777)?;
+    durable::create_directory(dir.parent().unwrap_or(dir), PARENT_MODE)?;
     durable::create_directory(&dir.join(WRITING), DIRECTORY_MODE)
 }
 

@@ -149,7 +149,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?.with_pool_size(1);
     let accepts_erased = args.with_erased || args.force;
     let mut cluster = Cluster::connect(client, &args.source, &request.name, accepts_erased).await?;
-    // This is checked before the runs, which may take minutes.
+    // Refuse a replacement that is not allowed before the two runs, which may take minutes.
     let replaces = cluster.has_board().await?;
     if replaces {
         check_replacement(args, &request, cluster.is_own())?;
@@ -166,24 +166,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         return Ok(());
     }
 
-    // Shows the plan before the upload. Returns whether it has waited for the operator's answer.
-    let review = |plan: &RestorePlan<'_>| {
-        let asks_operator = plan.replaces() && !args.yes && is_interactive();
-        if !asks_operator {
-            tell(&plan.notes.join("\n"));
-            return Ok(false);
-        }
-        tell(&describe_plan(name, plan));
-        for line in plan.conflicts.lines() {
-            tell(&format!("conflict: {line}"));
-        }
-        let warning = match plan.merges {
-            true => "This replaces the board, and keeps its other scores.",
-            false => "This overwrites the board, with all scores that it has now.",
-        };
-        confirm(name.as_str(), warning)?;
-        Ok(true)
-    };
+    let review = |plan: &RestorePlan<'_>| review_plan(args, name, plan);
     let consent = Consent { replaces, forces: args.force };
     match upload::restore(&mut runs, &mut cluster, consent, review).await? {
         Ending::Restored(restored) => report(name, &restored, cluster.is_own(), args.force),
@@ -194,6 +177,30 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Shows the plan before the upload, and on a terminal asks before a board is replaced. Returns
+/// whether it has waited for the operator's answer.
+fn review_plan(
+    args: &RestoreBoardArgs,
+    name: &BoardId,
+    plan: &RestorePlan<'_>,
+) -> Result<bool, Failure> {
+    let asks_operator = plan.replaces() && !args.yes && is_interactive();
+    if asks_operator {
+        tell(&describe_plan(name, plan));
+        for line in plan.conflicts.lines() {
+            tell(&format!("conflict: {line}"));
+        }
+        let warning = match plan.merges {
+            true => "This replaces the board, and keeps its other scores.",
+            false => "This overwrites the board, with all scores that it has now.",
+        };
+        confirm(name.as_str(), warning)?;
+    } else {
+        tell(&plan.notes.join("\n"));
+    }
+    Ok(asks_operator)
 }
 
 /// Prints the lines as progress messages, apart from the command's result.
@@ -221,6 +228,7 @@ fn describe_plan(name: &BoardId, plan: &RestorePlan<'_>) -> String {
 /// board, and `forces` whether `--force` was given.
 fn report(name: &BoardId, restored: &Restored, is_own: bool, forces: bool) {
     let Restored { index, has_replaced, summary, has_import, accepted, late } = restored;
+    // The first plan had the `accepted` conflicts, and the `late` ones have arisen since.
     let verb = if forces { "forced" } else { "restored" };
     for conflict in accepted.lines() {
         tell(&format!("{verb}, although {conflict}"));

@@ -75,22 +75,22 @@ impl Directory {
         // If the lock file at the path is the one that was opened, so is the directory.
         let is_in_place = || self.disk.is_in_place(LOCK_FILE);
         if !is_in_place() {
-            // The opened directory may have come back just now, and its manifest must not be taken
-            // for that of another archive. So the lock file is checked a second time.
-            let has_archive = self.path.join(manifest::FILE).exists() && !is_in_place();
-            let displaced = DirectoryRefusal::Displaced(self.path.clone());
-            return Err(io::Error::other(if has_archive {
+            // A manifest at the path belongs to another archive, unless the opened directory has
+            // come back just now. So the lock file is checked a second time.
+            let has_other_archive = self.path.join(manifest::FILE).exists() && !is_in_place();
+            let refusal = if has_other_archive {
                 DirectoryRefusal::Replaced
             } else {
-                displaced
-            }));
+                DirectoryRefusal::Displaced(self.path.clone())
+            };
+            return Err(io::Error::other(refusal));
         }
         match manifest::read_line(&self.files()) {
             Ok(Some(line)) if self.lines.contains(&line) => self.lines = vec![line],
             Ok(Some(_)) => return Err(io::Error::other(DirectoryRefusal::Replaced)),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             // The manifest is missing or damaged. The next save writes it anew.
-            _ => self.lines.clear(),
+            Ok(None) | Err(_) => self.lines.clear(),
         }
         Ok(())
     }

@@ -37,10 +37,11 @@ struct LaterErasures {
     /// The owner of each id that a rename has touched. `None` if no player of the past state holds
     /// the id.
     owners: BTreeMap<String, Option<String>>,
-    /// For each id that a player was renamed to: its earlier owners, who had lost their rows by
-    /// then. An erasure of the id applies to them too.
+    /// For each id that a player was renamed to, the players who owned the id before. They had no
+    /// rows at the time of the rename, but may have some in the past state. An erasure of the id
+    /// applies to them too.
     earlier_owners: BTreeMap<String, Vec<String>>,
-    /// Why some erasures may be unknown.
+    /// A description of each part of the log that is missing or unreadable, and may hide erasures.
     blind_spots: Vec<String>,
 }
 
@@ -50,6 +51,7 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
     let found = LaterErasures::find(source, past.clone());
     let mut count = 0;
     for player in &found.erased {
+        // A removal that names no board is an erasure.
         let was_there = apply(past, Action::RemovePlayer { board: None, player });
         let was_banned = found.unbanned.contains(player) && apply(past, Action::Unban { player });
         if was_there || was_banned {
@@ -63,8 +65,10 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
         notes.push(format!("Left out {players} erased later; --with-erased keeps them."));
     }
     let is_back = |id: &&String| past.state.find_players(id).players.contains(&id.as_str());
-    if let count @ 1.. = found.vacated.iter().filter(is_back).count() as u64 {
-        let ids = pluralize(count, "id") + if count == 1 { " that was" } else { " that were" };
+    let ids_back = found.vacated.iter().filter(is_back).count() as u64;
+    if ids_back > 0 {
+        let ids =
+            pluralize(ids_back, "id") + if ids_back == 1 { " that was" } else { " that were" };
         notes.push(format!(
             "warning: this state has {ids} erased after a rename: repeat the renames, which `backup history` lists"
         ));
@@ -79,8 +83,8 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
 /// Applies an action to the state, at the position of its last entry. Returns whether the action
 /// has changed the state.
 fn apply(Replay { state, last, .. }: &mut Replay, action: Action<'_>) -> bool {
-    // With the rules of version 10, an erasure also clears the reason of a ban. They are used
-    // however old the state is.
+    // The command has version 10, however old the state is, because in that version an erasure
+    // also clears the reason of a ban.
     let command = Command::from(action).encode(Version::V10);
     let entry = AppliedEntry::new(last.position(), Timestamp(last.time_ms), command);
     state.apply_entry(&entry).outcome().is_ok()
@@ -166,7 +170,9 @@ impl Observer for LaterErasures {
                 self.unbanned.extend(self.owner(player));
                 self.unbanned.insert((*player).to_owned());
             }
-            (Action::Ban { player, .. }, [Ok(_)]) => drop(self.unbanned.remove(*player)),
+            (Action::Ban { player, .. }, [Ok(_)]) => {
+                self.unbanned.remove(*player);
+            }
             _ => {}
         }
         Ok(())

@@ -23,7 +23,8 @@ pub(super) const TEMPORARY_FILE: &str = "ARCHIVE.tmp";
 const VERSION: &str = "1 ";
 const BYTES_MAX: u64 = 64 << 20;
 
-/// A restore skips so many indexes, so a log with a lower index belongs to no restored cluster.
+/// The restore of a whole cluster skips this many indexes. So a cluster with a lower index was
+/// never restored.
 pub(crate) const RESTORED_INDEX_MIN: u64 = 1 << 32;
 
 /// The fields with `serde(default)` may be absent: release 0.1.2 does not know them, and drops them
@@ -68,7 +69,7 @@ pub(super) struct Retention {
     pub(super) keep_ms: u64,
     /// The archive's clock, which only advances by time that a backup has seen pass.
     pub(super) clock_ms: u64,
-    /// Until this time on that clock, it has promised to keep its latest moment.
+    /// The archive has promised to keep its latest moment until this time on its clock.
     pub(super) until_ms: u64,
 }
 
@@ -78,7 +79,7 @@ pub(crate) struct Span {
     /// The entry before its first one.
     pub(crate) start: EntryId,
     pub(crate) end: EntryId,
-    /// No later entry was acknowledged by this time.
+    /// By this time, the cluster had acknowledged no entry after `end`. 0 if no such time is known.
     pub(crate) complete_at_ms: u64,
 }
 
@@ -148,12 +149,15 @@ impl Manifest {
     /// Whether `name` is that of a base that is not listed, or of a segment that begins in no span.
     /// It is false for any other kind of file.
     pub(super) fn lacks_file(&self, name: &str) -> bool {
-        let lacks = |start: EntryId| {
-            !self.spans.iter().any(|it| (it.start.index..it.end.index).contains(&start.index))
-        };
-        parse_segment_name(name).is_some_and(lacks)
-            || parse_base_name(name)
-                .is_some_and(|index| self.bases.iter().all(|it| it.index != index))
+        if let Some(start) = parse_segment_name(name) {
+            // A segment that starts after a span's last entry has no entry of that span.
+            let begins_in = |span: &Span| (span.start.index..span.end.index).contains(&start.index);
+            !self.spans.iter().any(begins_in)
+        } else if let Some(index) = parse_base_name(name) {
+            self.bases.iter().all(|it| it.index != index)
+        } else {
+            false
+        }
     }
 
     pub(crate) fn span_with(&self, index: u64) -> Option<&Span> {

@@ -75,7 +75,8 @@ impl Replay {
             }
         };
         if let Some(span) = span {
-            replay.run(source, span, index, None)?;
+            let observer = None;
+            replay.run(source, span, index, observer)?;
         }
         Ok(replay)
     }
@@ -87,17 +88,11 @@ impl Replay {
             check_digest(base, state.digest().get())?;
             // A base has the time at which it was taken, and only the log has the time of its last
             // entry. If a span ends with that very entry, the span's time is used.
-            let end = source
-                .manifest
-                .span_with(base.index)
-                .map(|it| it.end)
-                .filter(|it| it.position() == position);
-            Ok(Self {
-                state,
-                last: end.unwrap_or(EntryId::new(position, taken)),
-                cluster,
-                confirmed: base.index,
-            })
+            let last = match source.manifest.span_with(base.index) {
+                Some(span) if span.end.position() == position => span.end,
+                _ => EntryId::new(position, taken),
+            };
+            Ok(Self { state, last, cluster, confirmed: base.index })
         };
         load().map_err(|why| source.damaged_base(base, &why))
     }
@@ -112,28 +107,37 @@ impl Replay {
     ) -> Result<(), Failure> {
         for span in source.manifest.spans.iter().take_while(|it| it.start.index <= index) {
             if span.start.index > self.last.index {
-                // A gap lies before this span. Outcomes are unknown up to the span's first base, or
-                // in the whole span if it has no base.
-                let base = source.manifest.first_base_in(span);
-                let next = base.map(|it| Self::load(source, it)).transpose()?;
-                let to = next.as_ref().map_or(span.end, |it| it.last);
-                let before = source.manifest.span_with(self.last.index);
-                observer.gap(before.map_or(self.last, Span::last_moment), to)?;
-                // The range only limits the number of entries, so that none after `to` is read.
-                for (_, entry) in
-                    (span.start.index..to.index).zip(source.entries(span, span.start.index))
-                {
-                    let (id, command) = entry?;
-                    if let Ok(logged) = Logged::decode(&command) {
-                        observer.undecided(id, &logged);
-                    }
-                }
-                let Some(next) = next else { continue };
-                *self = next;
+                let Some(at_base) = self.cross_gap(source, span, observer)? else { continue };
+                *self = at_base;
             }
             self.run(source, span, span.end.index.min(index), Some(observer))?;
         }
         Ok(())
+    }
+
+    /// Tells the observer of the gap before `span`, and of the span's commands whose outcomes are
+    /// unknown: those up to its first base, or all if it has none. Returns the state of that base.
+    fn cross_gap(
+        &self,
+        source: &Source,
+        span: &Span,
+        observer: &mut dyn Observer,
+    ) -> Result<Option<Self>, Failure> {
+        let at_base = match source.manifest.first_base_in(span) {
+            Some(base) => Some(Self::load(source, base)?),
+            None => None,
+        };
+        let to = at_base.as_ref().map_or(span.end, |it| it.last);
+        let span_before = source.manifest.span_with(self.last.index);
+        observer.gap(span_before.map_or(self.last, Span::last_moment), to)?;
+        // The range only limits the number of entries, so that none after `to` is read.
+        for (_, entry) in (span.start.index..to.index).zip(source.entries(span, span.start.index)) {
+            let (id, command) = entry?;
+            if let Ok(logged) = Logged::decode(&command) {
+                observer.undecided(id, &logged);
+            }
+        }
+        Ok(at_base)
     }
 
     /// Applies the entries of `span` that follow the current state, up to the index `through`.

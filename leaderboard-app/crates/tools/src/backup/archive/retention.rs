@@ -26,7 +26,8 @@ const KEEP_DEFAULT: Duration = Duration::from_hours(7 * 24);
 /// be a jump, because the backup has not seen that time pass.
 const STEP_MAX: Duration = Duration::from_mins(1);
 
-/// How late a deletion may be before it is reported. A base gets the time between two bases on top.
+/// How late a deletion may be before it is reported. The deletion of a base may be later still, by
+/// the time between two bases.
 const DELAY_MAX_MS: u64 = 30_000;
 
 pub(super) fn millis(time: Duration) -> u64 {
@@ -56,9 +57,9 @@ impl Manifest {
 
     /// Sets up the clock and the promises of an archive that has recorded none.
     ///
-    /// The retention is `keep_ms`, unless the second base is older than that. With `keep_ms`, the
-    /// first base would then have expired, so release 0.1.2 must have run with a longer retention.
-    /// In that case, the age of the oldest base counts as the retention.
+    /// Usually the retention is `keep_ms`. But if the second base is older than `keep_ms`, that
+    /// retention would have deleted the first base. Release 0.1.2 must then have run with a longer
+    /// one, and the age of the oldest base counts as the retention.
     fn infer_retention(&mut self, keep_ms: u64) {
         let Self { bases, spans, .. } = self;
         // The archive's clock starts at the latest wall time that the archive knows.
@@ -89,14 +90,16 @@ impl Manifest {
     /// the latest moment, stay for at most one more retention.
     pub(super) fn expire_now(&mut self, now_ms: u64) {
         let Retention { keep_ms, clock_ms, .. } = self.retention;
-        let until = |age_ms| clock_ms.saturating_add(keep_ms.saturating_sub(age_ms));
         for base in &mut self.bases {
-            base.until_ms = base.until_ms.min(until(now_ms.saturating_sub(base.taken_ms)));
+            let age_ms = now_ms.saturating_sub(base.taken_ms);
+            let left_ms = keep_ms.saturating_sub(age_ms);
+            base.until_ms = base.until_ms.min(clock_ms.saturating_add(left_ms));
         }
+        let after_one_retention = clock_ms.saturating_add(keep_ms);
         for due in self.leftovers.values_mut() {
-            *due = until(0).min(*due);
+            *due = after_one_retention.min(*due);
         }
-        self.retention.until_ms = until(0);
+        self.retention.until_ms = after_one_retention;
     }
 
     /// The bases that could become the oldest one, because all promises for the moments before them
@@ -141,13 +144,14 @@ impl Manifest {
             return None;
         }
         let oldest = self.bases.first()?;
+        let oldest_until_ms = self.bases.get(1).map_or(until_ms, |second| second.until_ms);
         Some(format!(
             "--keep is {keep}, which is shorter than before. Nothing is deleted early: the oldest \
              moments, from {}, go in {}, and in {} only the last {keep} are left. If that is a \
              mistake, start again with the right --keep (six months are 6mo). To delete at once, \
              add --expire-now",
             format_timestamp(oldest.taken_ms),
-            format_millis(left(self.bases.get(1).map_or(until_ms, |it| it.until_ms))),
+            format_millis(left(oldest_until_ms)),
             format_millis(left(until_ms)),
             keep = self.describe_keep(),
         ))

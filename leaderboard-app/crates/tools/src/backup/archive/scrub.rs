@@ -46,7 +46,8 @@ impl Scrub {
 
 /// Reads the whole source, in little memory, and fails at its first damage.
 pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
-    let first = find_damage(source, 0).next();
+    let from_start = 0;
+    let first = find_damage(source, from_start).next();
     match first {
         Some(damage) => Err(Failure { exit_code: FAILED, message: damage.message }),
         None => Ok(()),
@@ -58,10 +59,12 @@ pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
 fn find_damage(source: &Source, from: u64) -> impl Iterator<Item = Damage> {
     let Manifest { spans, bases, .. } = &source.manifest;
     let in_log = spans.iter().flat_map(move |span| {
-        // After damage, a restore can only begin again at the next base. So does the search.
-        let next_base = |it: &Damage| bases.iter().find(|base| base.index > it.index);
         let first = find_log_damage(source, span, from.max(span.start.index));
-        successors(first, move |it| find_log_damage(source, span, next_base(it)?.index))
+        successors(first, move |damage| {
+            // After damage, a restore can only begin again at the next base. So does the search.
+            let next_base = bases.iter().find(|base| base.index > damage.index)?;
+            find_log_damage(source, span, next_base.index)
+        })
     });
     let in_bases = bases.iter().filter(move |it| it.index >= from).filter_map(|base| {
         let Err(failure) = source.verify_base(base) else { return None };

@@ -73,13 +73,14 @@ impl Source {
     /// Opens the archive again, if its oldest part has expired since `self` was opened. A caller
     /// that has missed a file can then retry, instead of reporting damage.
     pub(crate) fn reopen_after_expiry(&self) -> Option<Self> {
-        let start = |it: &Self| it.manifest.bases.first().map(|it| it.index);
+        let oldest_base = |it: &Self| it.manifest.bases.first().map(|it| it.index);
         if !self.is_archive() {
             return None;
         }
-        let now = Self::open(&self.path).ok()?;
-        let is_same_cluster = now.manifest.cluster == self.manifest.cluster;
-        if is_same_cluster && start(&now) > start(self) { Some(now) } else { None }
+        let reopened = Self::open(&self.path).ok()?;
+        let is_same_cluster = reopened.manifest.cluster == self.manifest.cluster;
+        let has_expired = oldest_base(&reopened) > oldest_base(self);
+        if is_same_cluster && has_expired { Some(reopened) } else { None }
     }
 
     fn new(path: &Path, manifest: Manifest, store: Store) -> Self {
@@ -133,9 +134,10 @@ impl Source {
         let node = node.ok_or_else(|| {
             io::Error::other("it is neither an archive nor the data directory of a node")
         })?;
+        // `log` is the node's recovered log, and `log.base` the entry before its first one.
         let log = &node.restored;
         let start = EntryId::new(log.base.position, log.base.timestamp);
-        let end = log.entries.last().map_or(start, |it| id_and_command(it).0);
+        let end = log.entries.last().map_or(start, |it| EntryId::new(it.position(), it.timestamp));
         // A log that was never compacted can be replayed from the empty state.
         let initial_state = match log.entries.first() {
             Some(first) if start.index == 0 => {
@@ -184,6 +186,7 @@ impl Source {
         // `covered` is the end of the period that was described last.
         let (mut text, mut covered) = (String::new(), None::<EntryId>);
         for base in &self.manifest.bases {
+            // The text shows no term, so any term will do.
             let first = EntryId { index: base.index, term: 0, time_ms: base.taken_ms };
             match covered {
                 Some(last) if last.index >= base.index => continue,
@@ -278,7 +281,8 @@ impl Source {
             point.includes(span.start) && (time < span.end.time_ms || time <= span.complete_at_ms)
         };
         let Some(span) = self.manifest.spans.iter().find(covers_time) else {
-            return Err(match self.manifest.spans.iter().find(|span| span.end.time_ms == time) {
+            let ends_at_that_time = self.manifest.spans.iter().find(|it| it.end.time_ms == time);
+            return Err(match ends_at_that_time {
                 Some(span) => self.failure(format!(
                     "it may lack later entries of the millisecond {point}: for its last one, give \
                      the index {}",
@@ -288,6 +292,11 @@ impl Source {
             });
         };
 
+        self.last_index_by(span, point)
+    }
+
+    /// The index of the last entry of `span` that is not later than the time `point`.
+    fn last_index_by(&self, span: &Span, point: Point) -> Result<u64, Failure> {
         // Read from the last segment that begins by that time, up to the first later entry.
         let mut index = span.start.index;
         if let Store::Archive { segments, .. } = &self.store
@@ -297,14 +306,15 @@ impl Source {
             index = segment.index;
         }
         for entry in self.entries(span, index) {
-            match entry?.0 {
-                id if point.includes(id) => index = id.index,
-                // The next entry seems later, but it was stamped by a clock that was ahead.
-                next if self.manifest.stamped_ahead.iter().any(|it| it.contains(&next.time_ms)) => {
+            let (id, _) = entry?;
+            if !point.includes(id) {
+                // This entry only seems later if a clock that was ahead has stamped it.
+                if self.manifest.stamped_ahead.iter().any(|times| times.contains(&id.time_ms)) {
                     return Err(self.failure(format!("a clock was ahead, so the times after entry {index} are wrong: give an index from `backup history`")));
                 }
-                _ => break,
+                break;
             }
+            index = id.index;
         }
         Ok(index)
     }
@@ -316,6 +326,7 @@ impl Source {
             Store::Node(node) => Box::new(node.restored.entries.iter().map(id_and_command).map(Ok)),
             Store::Archive { .. } if after >= span.end.index => Box::new(std::iter::empty()),
             Store::Archive { files, segments } => {
+                // Begin with the segment that has the entry right after `after`.
                 let first =
                     segments.iter().rfind(|it| (span.start.index..=after).contains(&it.index));
                 let (last, batch) = (first.copied().unwrap_or(span.start), Vec::new().into_iter());
@@ -402,15 +413,20 @@ impl SegmentReader<'_> {
             self.segments.binary_search_by_key(&self.last.index, |it| it.index).is_ok();
         let (name, file) = match &mut self.file {
             Some(open) if !begins_segment => open,
-            other => {
+            slot => {
                 let name = segment_name(self.last);
                 let file = self.files.open(&name).map_err(|why| format!("{name}: {why}"))?;
-                other.insert((name, file))
+                slot.insert((name, file))
             }
         };
-        let batch = LogBatch::read(file).map_err(|why| match segment_name(self.last) {
-            next if next == *name => format!("{name} is damaged: {why}"),
-            next => format!("{name} is damaged, or {next} is missing: {why}"),
+        let batch = LogBatch::read(file).map_err(|why| {
+            // Unless this is the segment's first batch, the log may go on in a lost segment.
+            let next = segment_name(self.last);
+            if next == *name {
+                format!("{name} is damaged: {why}")
+            } else {
+                format!("{name} is damaged, or {next} is missing: {why}")
+            }
         })?;
         if Some(batch.cluster) != self.source.manifest.cluster
             || batch.previous != self.last

@@ -8,6 +8,9 @@
 //! (`begin_base`, `add_base`), and a *scrub*, which reads the files to find damage (`begin_scrub`,
 //! `end_scrub`). The module `expiry` deletes what is older than the *retention*.
 //!
+//! The log arrives in *batches*. Only a batch that reaches the end of the cluster's log has
+//! `complete_at_ms`, which is the cluster's time at that moment.
+//!
 //! The calls of `directory.check()` fail if the directory was unmounted or replaced meanwhile.
 
 mod expiry;
@@ -34,6 +37,8 @@ use super::scrub::{Damage, Scrub};
 use super::source::Source;
 
 const SEGMENT_BYTES: usize = 64 << 20;
+/// A simulation may lower the size of a segment down to this.
+const SEGMENT_BYTES_MIN: usize = 500;
 
 /// A new base is due when the log since the last base is larger than this, and also larger than
 /// that base. This limits the time of a replay.
@@ -209,6 +214,7 @@ impl Writer {
         let before = self.manifest.spans.last().copied();
         let continued = before.filter(|it| it.end == batch.previous);
         if continued.is_none() {
+            // A new span begins with a new segment.
             self.segment = None;
             self.mark_unsaved();
         }
@@ -259,26 +265,29 @@ impl Writer {
         }
     }
 
-    /// Notes the timestamps that entries got from a clock that was ahead, so that a restore refuses
-    /// those times.
+    /// Deals with times from a clock that was ahead. A base's time is moved back to the present.
+    /// The entries' timestamps are noted in `stamped_ahead`, so that a restore refuses those times.
     ///
-    /// Correct clocks can cause such a note too. A node that resumes after a pause of over ten
-    /// seconds briefly takes the others' clocks for slow. If the backup asks that node then, the
-    /// archive distrusts the times of the pause, and of the seconds after it.
+    /// A note can also be a false alarm: a node that resumes after a pause of over ten seconds
+    /// briefly takes the others' clocks for slow. The archive then distrusts the times of the
+    /// pause, and of the seconds after it.
     fn allow_for_wrong_clocks(&mut self, batch: &LogBatch) {
-        let Some(now) = batch.complete_at_ms else { return };
+        let Some(cluster_ms) = batch.complete_at_ms else { return };
         let Manifest { bases, spans, stamped_ahead, .. } = &mut self.manifest;
-        // Otherwise a base from the future would misstate how far back the archive reaches.
+        // A base with a time in the future would misstate how far back the archive reaches.
         for base in bases {
             base.taken_ms = base.taken_ms.min(self.now_ms.max(batch.last().time_ms));
         }
 
+        // Clocks are never quite equal, so a lead of up to `AHEAD_MAX` is no fault.
         let stamped = batch.last().time_ms;
-        if Duration::from_millis(stamped.saturating_sub(now)) > AHEAD_MAX {
-            let overlapping = stamped_ahead.pop_if(|it| now <= *it.end());
+        let lead = Duration::from_millis(stamped.saturating_sub(cluster_ms));
+        if lead > AHEAD_MAX {
+            // The new range absorbs the last one, if the two overlap.
+            let overlapping = stamped_ahead.pop_if(|it| cluster_ms <= *it.end());
             let start = match overlapping {
-                Some(range) => now.min(*range.start()),
-                None => now,
+                Some(range) => cluster_ms.min(*range.start()),
+                None => cluster_ms,
             };
             stamped_ahead.push(start..=stamped);
         }
@@ -289,7 +298,8 @@ impl Writer {
     }
 
     fn append(&mut self, batch: &LogBatch) -> io::Result<()> {
-        let bytes_max = sim::knob("bytes in a segment of an archive", SEGMENT_BYTES, 500) as u64;
+        let bytes_max =
+            sim::knob("bytes in a segment of an archive", SEGMENT_BYTES, SEGMENT_BYTES_MIN) as u64;
         // The segment is put back only after a successful write. After an error, its tail may be
         // torn, and the next attempt begins a new segment.
         let with_room = self.segment.take().filter(|(_, file)| file.offset < bytes_max);
@@ -333,21 +343,30 @@ impl Writer {
     /// Writes the manifest if it is marked as unsaved, or `IDLE_INTERVAL_MS` has passed. It first
     /// checks that the last base is still there.
     fn save(&mut self) -> io::Result<()> {
-        if self.saved_ms.is_none_or(|it| it.abs_diff(self.now_ms) >= IDLE_INTERVAL_MS) {
-            let base = self.manifest.bases.last().map(|it| it.index);
-            if let Some(name) = base.map(base_name)
-                && !self.disk().is_in_place(&name)
-            {
-                self.directory.check()?;
-                // `is_in_place` compares inode numbers, and some network shares give a closed file
-                // a new one. So the base counts as lost only if its name is gone.
-                if self.disk().open(&name).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
-                    self.note_lost_file(&name)?;
-                }
-            }
-            self.directory.save(&self.manifest)?;
-            self.saved_ms = Some(self.now_ms);
-            self.saved_base = base;
+        let is_due = self.saved_ms.is_none_or(|it| it.abs_diff(self.now_ms) >= IDLE_INTERVAL_MS);
+        if !is_due {
+            return Ok(());
+        }
+        let last_base = self.manifest.bases.last().map(|it| it.index);
+        if let Some(index) = last_base {
+            self.note_if_base_is_lost(index)?;
+        }
+        self.directory.save(&self.manifest)?;
+        self.saved_ms = Some(self.now_ms);
+        self.saved_base = last_base;
+        Ok(())
+    }
+
+    fn note_if_base_is_lost(&mut self, index: u64) -> io::Result<()> {
+        let name = base_name(index);
+        if self.disk().is_in_place(&name) {
+            return Ok(());
+        }
+        self.directory.check()?;
+        // `is_in_place` compares inode numbers, and some network shares give a closed file a new
+        // one. So the base counts as lost only if its name is gone.
+        if self.disk().open(&name).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
+            self.note_lost_file(&name)?;
         }
         Ok(())
     }

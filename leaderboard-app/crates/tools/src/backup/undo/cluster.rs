@@ -47,7 +47,7 @@ pub(super) struct Cluster<'a> {
     /// The name of the restored board.
     name: &'a BoardId,
     /// The id of the cluster, if the source is of this cluster.
-    own: Option<u128>,
+    own_cluster_id: Option<u128>,
     /// The index of the last erasure in the downloaded state. It is `None` if no download is in
     /// use, or if the cluster's version does not track erasures.
     last_erasure: Option<u64>,
@@ -64,21 +64,23 @@ impl<'a> Cluster<'a> {
         accepts_erased: bool,
     ) -> Result<Self, Failure> {
         let mut source = Source::open(path)?;
-        let view = client.with_purpose(&routes::RESTORE_BOARD).fetch_any_view().await?.0;
-        let own =
+        // A view is the status report of one node.
+        let (view, _) = client.with_purpose(&routes::RESTORE_BOARD).fetch_any_view().await?;
+        let own_cluster_id =
             source.manifest.cluster.filter(|id| view.cluster_id == Some(format!("{id:032x}")));
 
         // A node that is not sure of its cluster can make the cluster's own source seem foreign.
         // The command would then not read the cluster's log for the entries that the source lacks.
-        let seems_foreign = source.manifest.cluster.is_some() && own.is_none();
+        let seems_foreign = source.manifest.cluster.is_some() && own_cluster_id.is_none();
         if seems_foreign && (view.commit_index == 0 || view.is_unconfirmed) {
             let message = "the first endpoint does not know its cluster yet: try again, or put another one first in --endpoints";
             return Err(failure(message.to_owned()));
         }
 
         // A backup may be writing to the archive. Give it a moment to reach the commit index.
+        // `LAG` is the time that it usually takes to copy a change.
         let deadline = Instant::now() + 3 * LAG;
-        while own.is_some()
+        while own_cluster_id.is_some()
             && source.is_archive()
             && source.manifest.last_index() < Some(view.commit_index)
             && Instant::now() < deadline
@@ -93,14 +95,15 @@ impl<'a> Cluster<'a> {
             source: path,
             opened: Some(source),
             name,
-            own,
+            own_cluster_id,
             last_erasure: None,
             accepts_erased,
         })
     }
 
     pub(super) async fn has_board(&self) -> Result<bool, Failure> {
-        match self.request(&Method::GET, "", None, STEP_TIMEOUT).await {
+        let (suffix, body) = ("", None);
+        match self.request(&Method::GET, suffix, body, STEP_TIMEOUT).await {
             Err(RequestError::Refused(refusal)) if refusal.code == "unknown_board" => Ok(false),
             Err(error) => Err(error.into_failure(self.client.guessing)),
             Ok(_) => Ok(true),
@@ -121,11 +124,11 @@ impl<'a> Cluster<'a> {
         let send = |endpoint, limit| {
             self.client.request_raw(endpoint, method, &path, body.clone(), write.as_ref(), limit)
         };
-        parse_response(&self.persist(send, within).await?)
+        parse_response(&self.retry_until_answered(send, within).await?)
     }
 
     /// Tries the endpoints again and again, until one answers or the time `within` is over.
-    async fn persist<'s, T, F: Future<Output = Result<T, RequestError>>>(
+    async fn retry_until_answered<'s, T, F: Future<Output = Result<T, RequestError>>>(
         &'s self,
         send: impl Fn(&'s str, Duration) -> F + Copy,
         within: Duration,
@@ -164,8 +167,12 @@ impl<'a> Cluster<'a> {
     }
 
     async fn fetch_backup(&self, endpoint: &str, limit: Duration) -> Result<Vec<u8>, RequestError> {
-        let mut body =
-            self.client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_body();
+        let last_event_id = None;
+        let mut body = self
+            .client
+            .open_stream(endpoint, "/v1/backup", last_event_id, limit)
+            .await?
+            .into_body();
         let bar = progress::byte_progress_bar("comparing", None);
         let mut bytes = Vec::new();
         while let Some(piece) = next_frame(&mut body, SILENCE_MAX).await? {
@@ -177,8 +184,8 @@ impl<'a> Cluster<'a> {
 }
 
 impl Site for Cluster<'_> {
-    async fn source(&mut self, after: Duration) -> Result<Source, Failure> {
-        sleep(after).await;
+    async fn source(&mut self, delay: Duration) -> Result<Source, Failure> {
+        sleep(delay).await;
         // The caller reads the source to make a new plan, so an earlier download is outdated.
         self.last_erasure = None;
         match self.opened.take() {
@@ -188,14 +195,16 @@ impl Site for Cluster<'_> {
     }
 
     fn is_own(&self) -> bool {
-        self.own.is_some()
+        self.own_cluster_id.is_some()
     }
 
     async fn read_log(&mut self, after: EntryId) -> Result<LogBatch, Failure> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
-            match self.reader.read(self.own.map(|id| (id, after)), Report::Nothing).await {
+            match self.reader.read(self.own_cluster_id.map(|id| (id, after)), Report::Nothing).await
+            {
                 Ok(batch) => return Ok(batch),
+                // The reader pauses between its own attempts, so no pause is needed here.
                 Err(ReadError::Unavailable(_)) if Instant::now() < deadline => {}
                 Err(ReadError::Unavailable(message)) => return Err(failure(message)),
                 Err(ReadError::Refused(failure)) => return Err(failure),
@@ -204,8 +213,12 @@ impl Site for Cluster<'_> {
     }
 
     async fn download(&mut self) -> Result<(Leaderboard, EntryId), Failure> {
-        let bytes =
-            self.persist(|endpoint, limit| self.fetch_backup(endpoint, limit), STEP_TIMEOUT).await;
+        let bytes = self
+            .retry_until_answered(
+                |endpoint, limit| self.fetch_backup(endpoint, limit),
+                STEP_TIMEOUT,
+            )
+            .await;
         let bytes = &mut &*bytes.map_err(|it| it.into_failure(self.client.guessing))?;
         let unreadable =
             |why: String| failure(format!("cannot read the state of the cluster: {why}"));
@@ -244,6 +257,7 @@ impl Site for Cluster<'_> {
                 }
                 Ok(index)
             }
+            // The nodes have ended the restore, and nothing has changed.
             Err(error) if matches!(&error, RequestError::Refused(it) if it.code == "condition_failed") => {
                 Err(StepError::Ended(failure(error.reason())))
             }

@@ -3,8 +3,9 @@
 //!
 //! The *mistake* is the log entries that an undo leaves out. The boards may differ in the players
 //! and rules that it has changed. A board has a ranking for each season, and one for all time,
-//! whose season is `None`. A *seal* makes the ranks of an ended season final. Throughout, `old` is
-//! of the live board and `new` of the restored one.
+//! whose season is `None`. A ranking's *counterpart* is the same ranking on the other board. A
+//! *seal* makes the ranks of an ended season final. Throughout, `old` is of the live board and
+//! `new` of the restored one.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -20,7 +21,10 @@ use super::conflicts::{Conflicts, Kind, place};
 use super::mistake::Mistake;
 
 /// How many rows of the top, and how many losers, a preview shows.
-const SHOWN: usize = 5;
+const LISTED_MAX: usize = 5;
+
+/// The position of the first row of a ranking.
+const TOP: u64 = 0;
 
 /// Whether no client could tell the boards apart, except by their HTTP entity tags.
 pub(super) fn is_same(live: Board<'_>, restored: Board<'_>) -> bool {
@@ -139,29 +143,25 @@ pub(super) fn check_unhidden(
 pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
     let mut text = String::new();
     for (season, new) in restored.rankings() {
+        let is_all_time = season.is_none();
         let name =
             season.map_or("all time".to_owned(), |it| format!("season {}", quote(it.name())));
         let rows = describe_rows(live.and_then(|it| it.counterpart(season)), new);
-        let live_seal = live.zip(season).and_then(|(live, it)| live.season(it.name())?.seal());
-        let is_newly_sealed = season.and_then(Season::seal).is_some_and(|it| Some(it) != live_seal);
+        let is_newly_sealed = season.is_some_and(|it| has_new_seal(it, live));
 
         // The ranking of all time always gets a line, and a season only if it changes.
-        if rows.is_some() || season.is_none() {
+        if rows.is_some() || is_all_time {
             let _ = writeln!(text, "{name}: {}", rows.as_deref().unwrap_or("no score changes"));
         }
-        if (season.is_none() || is_newly_sealed) && !new.is_empty() {
-            let top = new.rows_at(0).take(SHOWN).map(|it| {
-                let player = it.name().map_or("(erased)".to_owned(), quote);
-                format!("{}. {player} {}", it.rank, format_score(Some(restored), it.place.score))
-            });
+        if (is_all_time || is_newly_sealed) && !new.is_empty() {
             let label = if is_newly_sealed {
                 format!("sealed top of {name}")
             } else {
                 "new top".to_owned()
             };
-            let _ = writeln!(text, "  {label}: {}", Vec::from_iter(top).join(", "));
+            let _ = writeln!(text, "  {label}: {}", describe_top(restored, new));
         }
-        if season.is_none()
+        if is_all_time
             && let Some(live) = live
             && let Some(losers) = describe_losers(live, restored)
         {
@@ -178,6 +178,20 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
         let _ = writeln!(text, "rule: {change}");
     }
     text
+}
+
+/// Whether a season of the restored board has a seal that the live board lacks.
+fn has_new_seal(season: Season<'_>, live: Option<Board<'_>>) -> bool {
+    let live_seal = live.and_then(|live| live.season(season.name())?.seal());
+    season.seal().is_some_and(|seal| Some(seal) != live_seal)
+}
+
+fn describe_top(board: Board<'_>, ranking: Scores<'_>) -> String {
+    let top = ranking.rows_at(TOP).take(LISTED_MAX).map(|row| {
+        let player = row.name().map_or("(erased)".to_owned(), quote);
+        format!("{}. {player} {}", row.rank, format_score(Some(board), row.place.score))
+    });
+    Vec::from_iter(top).join(", ")
 }
 
 /// Counts the differences of a ranking. Returns `None` if no row comes, goes, gets another score,
@@ -206,9 +220,15 @@ fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
 
 /// The ranked players whose scores of all time get worse by most, or `None` if nobody loses.
 fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
-    // The loss, the player, the old score and the new one. The greatest loss comes first.
-    let mut losers: Vec<(i64, &str, Score, Option<Score>)> = Vec::new();
-    for row in live.all_time().rows_at(0) {
+    struct Loser<'a> {
+        loss: i64,
+        player: &'a str,
+        old: Score,
+        new: Option<Score>,
+    }
+    // The greatest loss comes first.
+    let mut losers: Vec<Loser<'_>> = Vec::new();
+    for row in live.all_time().rows_at(TOP) {
         let old = row.place.score;
         let new = restored.all_time().score_of(row.player);
         let loss = match new {
@@ -216,13 +236,13 @@ fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
             // A player who goes loses the whole score, and is a loser even with a score of 0.
             None => old.get().abs().max(1),
         };
-        let rank = losers.partition_point(|&(other_loss, ..)| other_loss >= loss);
-        if loss > 0 && rank < SHOWN {
-            losers.insert(rank, (loss, row.player, old, new));
-            losers.truncate(SHOWN);
+        let rank = losers.partition_point(|other| other.loss >= loss);
+        if loss > 0 && rank < LISTED_MAX {
+            losers.insert(rank, Loser { loss, player: row.player, old, new });
+            losers.truncate(LISTED_MAX);
         }
     }
-    let words = losers.iter().map(|&(_, player, old, new)| {
+    let words = losers.iter().map(|&Loser { player, old, new, .. }| {
         let new = new.map_or("none".to_owned(), |it| format_score(Some(restored), it));
         format!("{} from {} to {new}", quote(player), format_score(Some(live), old))
     });

@@ -112,6 +112,9 @@ impl Kind {
     }
 }
 
+/// The argument of `Conflicts::add_all` for conflicts that no single log entry has caused.
+pub(super) const NO_SINGLE_ENTRY: Option<u64> = None;
+
 /// For each kind, its cases: at most one for each row, season, rule or later score.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Conflicts(BTreeMap<Kind, Vec<String>>);

@@ -63,6 +63,15 @@ impl Reach {
     }
 }
 
+/// Whether an entry is undone as a part of an import.
+pub(super) enum ImportPart {
+    No,
+    /// There is a warning if more or less than one whole import may go.
+    Undone {
+        warning: Option<String>,
+    },
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Mistake {
     /// How many scores have counted in the mistake.
@@ -94,16 +103,16 @@ impl Mistake {
 
         let Some(player) = action.player() else { return };
         match action {
-            Action::Ban { .. } => self.pardon(player).ban = Reach::All,
-            Action::HidePlayer { .. } => self.pardon(player).player = Reach::All,
+            Action::Ban { .. } => self.pardon_of(player).ban = Reach::All,
+            Action::HidePlayer { .. } => self.pardon_of(player).player = Reach::All,
             Action::HideScores { .. } => {
-                // The action has just been applied, so the player's latest hiding is its own.
+                // The action has just been applied, so it has made the player's latest hiding.
                 let rows = board
                     .into_iter()
                     .flat_map(Board::rankings)
                     .filter_map(|(_, ranking)| ranking.any_row_of(player));
                 let latest = rows.filter_map(|it| it.hidden_by.score).map(|it| it.time).max();
-                self.pardon(player).scores.extend(latest);
+                self.pardon_of(player).scores.extend(latest);
             }
             _ => {}
         }
@@ -120,7 +129,7 @@ impl Mistake {
         }
     }
 
-    fn pardon(&mut self, player: &str) -> &mut Pardon {
+    fn pardon_of(&mut self, player: &str) -> &mut Pardon {
         self.pardons.entry(player.to_owned()).or_default()
     }
 
@@ -176,7 +185,8 @@ impl Mistake {
     }
 
     /// Whether the mistake has an import whose file the operator could add again after the undo.
-    /// A file that has overwritten scores must not be added. It can simply overwrite them again.
+    /// An import that has overwritten scores does not count: its file must not be added to the
+    /// scores, and can simply overwrite them again.
     pub(super) fn has_import(&self) -> bool {
         !self.imports.is_empty() && !self.has_overwrite
     }
@@ -207,19 +217,18 @@ impl Mistake {
     /// once the operator has listed one part (`is_listed`), the later parts follow. `counted` is
     /// the number of the entry's scores that have counted.
     ///
-    /// Returns `None` if the entry is no such part. `Some(Err(_))` means that it is undone too, but
-    /// with a warning: the offsets do not show that exactly one whole import goes. They reveal a
-    /// missing part even if the backup lacks that part.
+    /// The parts' offsets show whether exactly one whole import goes, even if the backup lacks a
+    /// part.
     pub(super) fn continue_import(
         &mut self,
         Provenance { import, import_offset, .. }: Provenance<'_>,
         counted: u64,
         is_listed: bool,
-    ) -> Option<Result<(), String>> {
+    ) -> ImportPart {
         if counted == 0 {
-            return None;
+            return ImportPart::No;
         }
-        let import = import?;
+        let Some(import) = import else { return ImportPart::No };
 
         // `undone` is the offset up to which this import is undone.
         let undone_so_far = self.imports.remove(&import);
@@ -228,20 +237,21 @@ impl Mistake {
             Some(undone) if import_offset != Some(0) => undone,
             // The undo of an import begins with this entry.
             _ if is_listed => 0,
-            _ => return None,
+            _ => return ImportPart::No,
         };
         let offset = import_offset.unwrap_or(undone);
         self.imports.insert(import, offset.saturating_add(counted));
 
-        Some(if offset > undone {
+        let warning = if offset > undone {
             let missed = pluralize(offset - undone, "score");
-            Err(format!("is of an import that began earlier, and {missed} of it would stay"))
+            Some(format!("is of an import that began earlier, and {missed} of it would stay"))
         } else if offset < undone {
-            Err("is of another run of the import, and goes too".to_owned())
+            Some("is of another run of the import, and goes too".to_owned())
         } else if undone == 0 && import_offset.is_none() {
-            Err("has no Import-Offset, so earlier parts may stay".to_owned())
+            Some("has no Import-Offset, so earlier parts may stay".to_owned())
         } else {
-            Ok(())
-        })
+            None
+        };
+        ImportPart::Undone { warning }
     }
 }

@@ -8,7 +8,8 @@
 //! It cannot get there if the source is not the cluster's *own*, or if a *gap* lies between the end
 //! of the source and the nodes' log. Then the command downloads the cluster's state to compare
 //! with. The *live* board is the cluster's board that the restore would replace. A *seal* makes the
-//! ranks of a season final.
+//! ranks of a season final. A `Settled` board is a copy of a board as of one moment, with the bans
+//! and hidden players applied.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use leaderboard_app_state::text::pluralize;
 use leaderboard_app_state::types::BoardId;
 
 use super::compare::{check_rules, is_same, preview};
-use super::conflicts::{Conflicts, Kind};
+use super::conflicts::{Conflicts, Kind, NO_SINGLE_ENTRY};
 use super::erasures;
 use super::rebuild::{Goal, Rebuild, Undos, failure};
 use crate::backup::archive::replay::{Observer as _, Replay};
@@ -58,8 +59,8 @@ const ONLY_IN_LOG: &str = "scores, corrections, removals, new ids (and their ban
 
 /// The surroundings of a restore: the source, and the cluster that gets the board.
 pub(super) trait Site {
-    /// Waits for the time `after`, and then opens the source.
-    async fn source(&mut self, after: Duration) -> Result<Source, Failure>;
+    /// Waits for `delay`, and then opens the source.
+    async fn source(&mut self, delay: Duration) -> Result<Source, Failure>;
 
     /// Whether the source is of this cluster.
     fn is_own(&self) -> bool;
@@ -173,6 +174,7 @@ impl<'a> Runs<'a> {
     ) -> Result<(), Failure> {
         for _ in 0..PASSES_MAX {
             // Run through the source, and then through the log of the nodes.
+            // `gap_end` is the entry after which the nodes' log begins, if that leaves a gap.
             let mut gap_end = None;
             let reads_max = if source.is_archive() { ARCHIVE_READS_MAX } else { 1 };
             for read in 0..reads_max {
@@ -180,7 +182,7 @@ impl<'a> Runs<'a> {
                     source = site.source(LAG).await?;
                 }
                 self.first.run_through(&source, END_OF_LOG, &mut self.rebuild)?;
-                gap_end = if self.is_own { self.read_log(site, END_OF_LOG).await? } else { None };
+                gap_end = if self.is_own { self.follow_log(site, END_OF_LOG).await? } else { None };
                 if gap_end.is_none() {
                     break;
                 }
@@ -219,7 +221,7 @@ impl<'a> Runs<'a> {
         if self.downloaded.is_some() {
             return Ok(true); // The first run does not lead to the cluster's log.
         }
-        let gap_end = self.read_log(site, begin).await?;
+        let gap_end = self.follow_log(site, begin).await?;
         Ok(gap_end.is_none() && !self.rebuild.is_outdated)
     }
 
@@ -255,7 +257,7 @@ impl<'a> Runs<'a> {
 
     /// Follows the log of the cluster through an index, or through `END_OF_LOG`. Returns `None` if
     /// it got there. If the nodes lack the next entries, it returns the end of that gap.
-    async fn read_log(
+    async fn follow_log(
         &mut self,
         site: &mut impl Site,
         through: u64,
@@ -291,7 +293,8 @@ impl<'a> Runs<'a> {
         self.is_own && self.request.name == self.request.board
     }
 
-    /// Refuses an undo in place if the log has a gap, because it would lose the scores of the gap.
+    /// Refuses an undo that replaces the board itself if the log has a gap, because the board would
+    /// lose the scores of the gap.
     fn check_gaps(&self) -> Result<(), Failure> {
         match (self.rebuild.gaps.first(), &self.request.goal) {
             (Some(gap), Goal::Undo(_)) if self.is_same_board() => Err(failure(format!(
@@ -316,8 +319,10 @@ impl<'a> Runs<'a> {
 
     /// The record of the undo, unless the cluster's version of commands is too old for records.
     fn record(&self) -> Result<Option<Vec<u8>>, Failure> {
+        if !self.first.state.command_version().records_undos_and_bans() {
+            return Ok(None);
+        }
         match self.rebuild.record() {
-            _ if !self.first.state.command_version().records_undos_and_bans() => Ok(None),
             Some(record) if record.len() > RECORD_BYTES_MAX => Err(failure(
                 "these are too many indexes for one undo: give a range, or undo half of them at a time".to_owned(),
             )),
@@ -330,47 +335,28 @@ impl<'a> Runs<'a> {
         let Self { first, rebuild, .. } = self;
         let RestoreRequest { board, name, goal, .. } = self.request;
 
-        // `at` is the present of the first run, and `now` that of the cluster. They differ only if
-        // the cluster's state was downloaded.
-        let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
-        let (cluster, now) = match &self.downloaded {
+        // The two moments differ only if the cluster's state was downloaded.
+        let run_now = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
+        let (cluster, cluster_now) = match &self.downloaded {
             Some((state, last)) => (state, *last),
-            None => (&first.state, at),
+            None => (&first.state, run_now),
         };
         // The restored board gets the cluster's bans and hidden players, and its seasons follow the
         // cluster's time.
-        let mut restored = rebuild.settle(first, at)?;
+        let mut restored = rebuild.settle(first, run_now)?;
         if self.downloaded.is_some() {
-            restored.move_to(cluster, now);
+            restored.move_to(cluster, cluster_now);
         }
-        restored.advance(cluster, now);
+        restored.advance(cluster, cluster_now);
 
-        // The first comparison is with the `original`: the board as the first run has it. That is
-        // the live board (`is_live`), unless the state was downloaded or the name is another.
-        let is_live = self.downloaded.is_none() && name == board;
-        let mut conflicts = rebuild.conflicts.clone();
-        let mut seals = rebuild.seals.clone();
-        let original = first.state.board_at(board, at);
-        let live = cluster.board_at(name, now);
+        // The first comparison is with the original: the board as the first run has it. That is the
+        // live board, unless the state was downloaded or the restored board gets another name.
+        let original_is_live = self.downloaded.is_none() && name == board;
+        let original = first.state.board_at(board, run_now);
+        let live = cluster.board_at(name, cluster_now);
         let live_board = live.as_ref().map(Settled::board);
-        // The rows that the restored board ranks, although they were hidden.
-        let mut shown = BTreeSet::from_iter(
-            rebuild.still_shown(restored.board(), original.as_ref().map(Settled::board)),
-        );
-        if let Some(original) = &original {
-            seals.note(original.board());
-            rebuild.compare(&restored, original, &mut conflicts);
-            shown.extend(rebuild.shown_rows(&restored, &first.state, original));
-        }
-        conflicts.add_all(shown, None);
-        // The seals are checked against the live ones, and against those noted along the log.
-        let same_board = if self.is_same_board() { live_board } else { None };
-        if let Some(live) = same_board {
-            seals.note(live);
-            restored.keep_seals(live, rebuild.keeps_seals_through);
-        }
-        restored.check_seals(&seals, same_board);
-        conflicts.add_all(restored.take_conflicts(), None);
+        let mut conflicts =
+            self.compare_with_original(&mut restored, original.as_ref(), live_board);
 
         // A copy under another name takes nothing away from its original, but anybody can read it.
         // So only what it would reveal is a conflict, and the rest becomes notes.
@@ -385,10 +371,11 @@ impl<'a> Runs<'a> {
             if !self.is_same_board() {
                 self.check_seals_of_other_board(&mut restored, live, &mut conflicts);
             }
-            if !is_live {
-                conflicts.add_all(restored.shown_rows(cluster, live), None);
+            if !original_is_live {
+                // The rows that the restored board would rank, although the cluster hides them.
+                conflicts.add_all(restored.shown_rows(cluster, live), NO_SINGLE_ENTRY);
             }
-            let has_compared_rules = is_live && matches!(goal, Goal::Undo(_));
+            let has_compared_rules = original_is_live && matches!(goal, Goal::Undo(_));
             if !has_compared_rules {
                 check_rules(live, restored.board(), &rebuild.mistake, &mut conflicts);
             }
@@ -397,7 +384,7 @@ impl<'a> Runs<'a> {
         self.check_erasures(cluster, &mut conflicts, &mut notes);
         notes.extend(rebuild.notes());
         notes.extend(self.unknown_changes());
-        let merges = is_live && !matches!(goal, Goal::At { .. });
+        let merges = original_is_live && !matches!(goal, Goal::At { .. });
         let players = pluralize(restored.board().all_time().len(), "player");
         let seasons = pluralize(restored.board().seasons().count() as u64, "season");
         Ok(RestorePlan {
@@ -410,6 +397,39 @@ impl<'a> Runs<'a> {
             notes,
             merges,
         })
+    }
+
+    /// The conflicts that the runs have found, and those between `restored` and `original`, the
+    /// board of the first run. If `live` is the same board, `restored` also takes over its seals.
+    fn compare_with_original(
+        &self,
+        restored: &mut Settled<'_>,
+        original: Option<&Settled<'_>>,
+        live: Option<Board<'_>>,
+    ) -> Conflicts {
+        let Self { first, rebuild, .. } = self;
+        let mut conflicts = rebuild.conflicts.clone();
+        let mut seals = rebuild.seals.clone();
+        // The rows that the restored board ranks, although they were hidden.
+        let mut shown = BTreeSet::from_iter(
+            rebuild.still_shown(restored.board(), original.map(Settled::board)),
+        );
+        if let Some(original) = original {
+            seals.note(original.board());
+            rebuild.compare(restored, original, &mut conflicts);
+            shown.extend(rebuild.shown_rows(restored, &first.state, original));
+        }
+        conflicts.add_all(shown, NO_SINGLE_ENTRY);
+
+        // The seals are checked against the live ones, and against those noted along the log.
+        let same_board = if self.is_same_board() { live } else { None };
+        if let Some(live) = same_board {
+            seals.note(live);
+            restored.keep_seals(live, rebuild.keeps_seals_through);
+        }
+        restored.check_seals(&seals, same_board);
+        conflicts.add_all(restored.take_conflicts(), NO_SINGLE_ENTRY);
+        conflicts
     }
 
     /// Finds the conflicts of seals if the restored board replaces a board that is not its own
@@ -425,6 +445,6 @@ impl<'a> Runs<'a> {
         seals.note(restored.board());
         seals.note(live);
         restored.check_seals(&seals, Some(live));
-        to.add_all(restored.take_conflicts(), None);
+        to.add_all(restored.take_conflicts(), NO_SINGLE_ENTRY);
     }
 }

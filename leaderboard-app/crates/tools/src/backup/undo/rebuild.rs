@@ -49,7 +49,7 @@ use crate::exit::{FAILED, Failure};
 pub(super) enum Goal {
     /// As it is, or was at its last deletion.
     Last,
-    /// As it was at a moment of the past. With `--before INDEX`, `mistake` is that index.
+    /// As it was at a moment of the past. `mistake` is the INDEX of `--before INDEX`, if given.
     At { point: Point, mistake: Option<u64> },
     /// As it would be without these entries.
     Undo(Selection),
@@ -105,9 +105,9 @@ pub(super) struct Rebuild {
     // What the comparison at the end needs.
     /// The live board's seals so far. A seal makes the ranks of a season final.
     pub(super) seals: Seals,
-    /// If a season has the same ranks on both boards, the restored board takes over the live seal,
-    /// but only a seal made up to this index. The limit is `u64::MAX` until the upload: for the
-    /// seasons that are sealed during it, the nodes make new seals.
+    /// The restored board takes over a live seal if the season has the same ranks on both boards,
+    /// and the seal's index is at most this. There is no limit (`u64::MAX`) before the upload. For
+    /// a season that is sealed during the upload, the nodes make a new seal.
     pub(super) keeps_seals_through: u64,
     pub(super) conflicts: Conflicts,
     /// The rows that the first run has hidden while the second ranked them.
@@ -162,7 +162,7 @@ impl Rebuild {
         let PassScope { inherited, start, extended_by } = PassScope::of(&named, &undos);
         // There is a `start` only if the goal is an undo.
         let replay = match (goal, start) {
-            // The mistake may be newer than the source. The cluster's log then has the rest.
+            // The source may end before the start. The cluster's log then has the rest.
             (_, Some(start)) => Replay::at(source, start.min(source.last_index()?))
                 .map_err(|failure| explain_early_start(failure, extended_by))?,
             (Goal::At { point, .. }, None) => Replay::at(source, source.resolve(Some(*point))?)?,
@@ -217,8 +217,8 @@ impl Rebuild {
     /// board of that name.
     fn fork(&mut self, first: &Leaderboard) {
         // A board of the past gets no later scores.
-        let merges = !matches!(self.goal, Goal::At { .. });
-        self.second = Some(Rerun::fork(first, &self.id, merges));
+        let takes_later_scores = !matches!(self.goal, Goal::At { .. });
+        self.second = Some(Rerun::fork(first, &self.id, takes_later_scores));
         self.seals = Seals::default();
         self.conflicts = Conflicts::default();
         self.shown = Shown::default();
@@ -248,7 +248,7 @@ impl PassScope {
         let mut extended_by = None;
         // The latest undo comes first, because it may have undone an earlier undo.
         for (&index, undo) in undos.iter().rev() {
-            // The board at the start has the result of such an undo already.
+            // An undo before the start is already part of the board from which the runs begin.
             let is_before_start = start.is_some_and(|start| index <= start);
             let is_undone = named.entries.contains(&index) || inherited.entries.contains(&index);
             if is_before_start || is_undone {

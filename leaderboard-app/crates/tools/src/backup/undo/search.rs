@@ -30,6 +30,7 @@ impl Observer for Deletions<'_> {
         logged: &Logged<'_>,
         response: &Response,
     ) -> Result<(), Failure> {
+        // A replayed response answers a repeated request, which has changed nothing.
         let deletes = !response.replayed && response.outcome() == Ok(Applied::BoardDeleted);
         if deletes && logged.command.action.board() == Some(self.board.as_str()) {
             self.last = Some(entry.index);
@@ -47,9 +48,9 @@ pub(super) fn last_state_with(source: &Source, board: &BoardId) -> Result<Replay
     let mut next_base: Option<u64> = None;
     for base in source.manifest.bases.iter().rev() {
         let span = source.manifest.span_with(base.index);
-        let reach = span.map_or(base.index, |it| it.end.index);
+        let span_end = span.map_or(base.index, |it| it.end.index);
         // The replay from this base ends where its span ends, or at the next newer base.
-        let end = next_base.map_or(reach, |next| reach.min(next));
+        let end = next_base.map_or(span_end, |next| span_end.min(next));
 
         // The newer base is known to lack the board. If the log leads there without a deletion,
         // this part lacks the board too.
@@ -90,7 +91,8 @@ fn has_deletion(
     let deletes =
         |it: Logged<'_>| it.command.action == Action::DeleteBoard { board: board.as_str() };
     for (_, entry) in (after..through).zip(source.entries(span, after)) {
-        if Logged::decode(&entry?.1).is_ok_and(deletes) {
+        let (_, command) = entry?;
+        if Logged::decode(&command).is_ok_and(deletes) {
             return Ok(true);
         }
     }

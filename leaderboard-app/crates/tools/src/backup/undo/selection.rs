@@ -12,8 +12,11 @@ use leaderboard_app_state::text::quote_if_needed;
 use crate::exit::{BAD_USAGE, Failure};
 use crate::output::text::truncate;
 
-/// An undo writes its indexes to the log, and can write far fewer than a file of this size has.
+/// An undo writes its indexes into one log entry. A file of this size has far more than fit there.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// An error message cuts a bad word off at this length.
+const QUOTED_WORD_MAX: usize = 40;
 
 /// A range of indexes that includes both ends. If the ends are equal, it is a single index.
 pub(super) type Item = RangeInclusive<u64>;
@@ -54,7 +57,7 @@ fn parse_items(bytes: &[u8]) -> Result<Vec<Item>, String> {
         // Brackets and quotes separate words too, so that the file may be a JSON array.
         let words = line.split(|it: char| it.is_whitespace() || ",[]\"".contains(it));
         for word in words.filter(|it| !it.is_empty()) {
-            let shown = || quote_if_needed(&truncate(word, 40));
+            let shown = || quote_if_needed(&truncate(word, QUOTED_WORD_MAX));
             items.push(
                 parse_item(word).map_err(|why| format!("line {number} has {}: {why}", shown()))?,
             );

@@ -7,8 +7,9 @@
 //!
 //! A *conflict* is an effect that nobody has asked for, and needs `--force`. The nodes check only
 //! for some kinds, the *harms*. So after the upload, the command looks for the conflicts that arose
-//! during it. It cannot do so with `--before`, `--at` or `--as`, or without the cluster's log. It
-//! then warns, if the restore merges or the nodes were forced.
+//! during it.
+//!
+//! The *site* is the cluster that gets the board, together with the backup that it comes from.
 
 use leaderboard_app_state::log::command::RestoreStep;
 use leaderboard_app_state::log::undo::UndoRecord;
@@ -21,7 +22,8 @@ use super::shortage;
 use crate::exit::Failure;
 use crate::output::{print_progress, progress};
 
-/// How often a restore begins, if the nodes end it because of what happens meanwhile.
+/// The nodes may end a restore because of a change during its upload. It then begins again, up to
+/// this many attempts in all.
 const ATTEMPTS_MAX: usize = 3;
 
 const UNSEEN: &str = "warning: the command cannot tell which conflicts arose during the upload. A score of that time may have pushed a player off the board, and --force also overrules a new seal, hiding or change: check the board";
@@ -96,9 +98,9 @@ pub(super) async fn restore(
         };
         let replaces = plan.replaces();
         let merges = plan.merges;
-        // With `forces`, the nodes also accept harms that arise during the upload and that nobody
-        // has seen. So it is set only if they may otherwise refuse: if the plan has a harm, or if
-        // an earlier attempt has ended, which they may have caused.
+        // Forced nodes also accept harms that arise during the upload, which nobody has seen. So
+        // the nodes are forced only if they may otherwise refuse: if the plan has a harm, or if a
+        // harm may have ended an earlier attempt.
         let has_harm = plan.conflicts.kinds().any(|it| matches!(it, Kind::Harm(_)));
         let forces = consent.forces && (has_harm || attempts > 1);
         drop(plan);
@@ -113,8 +115,9 @@ pub(super) async fn restore(
             Ok(id) => id,
             Err(StepError::MemoryFull(mut why, memory)) => {
                 let plan = runs.plan()?;
-                why.message +=
-                    &shortage::advice(&memory, plan.rows(), &plan.restored.parts(runs.name()), 0);
+                let (rows, parts) = (plan.rows(), plan.restored.parts(runs.name()));
+                let parts_taken = 0;
+                why.message += &shortage::advice(&memory, rows, &parts, parts_taken);
                 return Err(why);
             }
             Err(StepError::Ended(why) | StepError::Failed(why)) => return Err(why),
@@ -122,13 +125,14 @@ pub(super) async fn restore(
 
         let why = match upload(runs, site, Consent { replaces, ..consent }, LogIndex(id)).await {
             Ok(Ending::Restored(mut restored)) => {
-                // Conflicts may have arisen during the upload even without `--force`, because the
-                // nodes refuse only harms. The command can find them only for a merge, because only
-                // then does it apply the same later entries as the nodes.
-                let later =
+                // Look for the conflicts that arose during the upload. That needs the cluster's log
+                // and a merge, because only then does the command apply the same later entries as
+                // the nodes.
+                let at_finish =
                     if merges { runs.conflicts_at(site, restored.index).await } else { None };
-                match later {
+                match at_finish {
                     Some(conflicts) => restored.accepted.update(conflicts),
+                    // Conflicts may have arisen, but the command cannot tell which.
                     None if forces || merges => print_progress(UNSEEN),
                     None => {}
                 }
@@ -137,6 +141,7 @@ pub(super) async fn restore(
             }
             Ok(ending) => return Ok(ending),
             Err(StepError::Failed(why) | StepError::MemoryFull(why, _)) => return Err(why),
+            // The nodes have ended the restore, and nothing has changed.
             Err(StepError::Ended(why)) if attempts == ATTEMPTS_MAX => {
                 return Err(nothing_restored(why));
             }

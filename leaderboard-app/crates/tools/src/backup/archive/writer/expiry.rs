@@ -90,8 +90,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Chooses a new oldest base, and makes leftovers of the bases and the log before it. The
-    /// choice is the newest usable base before which all promises have run out.
+    /// Chooses a new oldest base, and makes leftovers of the bases and the log before it. A base
+    /// can be chosen only if the archive need not keep any state before it any longer.
     fn expire_bases(&mut self) -> io::Result<()> {
         // Restores will depend on this base, so it must outlast a crash and be known to be whole.
         let is_usable = |index: u64| {
@@ -100,10 +100,11 @@ impl Writer {
             let is_damaged = self.damage.iter().any(|it| it.is_base && it.index == index);
             is_saved && is_verified && !is_damaged
         };
-        // The candidates begin at the second base, so each number counts the bases before its own.
+        // The candidates begin at the second base. Each is paired with the number of bases before
+        // it, which expire if it becomes the oldest.
         let candidates = (1..).zip(self.manifest.bases_past_promise());
-        let newest = candidates.filter(|(_, base)| is_usable(base.index)).last();
-        let Some((expired, &oldest)) = newest else { return Ok(()) };
+        let newest_usable = candidates.filter(|(_, base)| is_usable(base.index)).last();
+        let Some((expired, &new_oldest)) = newest_usable else { return Ok(()) };
         // While the last base or the log after it is damaged, no base expires.
         if self.is_damaged {
             return Ok(());
@@ -125,8 +126,8 @@ impl Writer {
         self.mark_unsaved();
         tracing::info!(
             "the moments before {} (entry {}) have expired, by a retention of {}",
-            format_timestamp(oldest.taken_ms),
-            oldest.index,
+            format_timestamp(new_oldest.taken_ms),
+            new_oldest.index,
             self.manifest.describe_keep()
         );
         Ok(())
@@ -135,8 +136,10 @@ impl Writer {
     /// Deletes a leftover, and returns whether the manifest can forget it. A failure is only
     /// logged, because a file that stays must not stop the copying of the log.
     fn delete_leftover(&mut self, name: &str) -> bool {
-        // A new base or segment may have taken the leftover's name, and must stay.
-        if !self.manifest.lacks_file(name) && !is_set_aside(name) {
+        // A new base or segment may have taken the leftover's name, and must stay. A segment that
+        // `set_aside_later_segments` has renamed is never in use.
+        let is_unused = self.manifest.lacks_file(name) || is_set_aside(name);
+        if !is_unused {
             return true;
         }
         match self.disk().remove(name) {

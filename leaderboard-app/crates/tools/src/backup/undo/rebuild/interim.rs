@@ -10,7 +10,7 @@ use leaderboard_app_state::board::Season;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::conflict::Conflict;
 use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
-use leaderboard_app_state::leaderboard::restore::v7::settled::Seals;
+use leaderboard_app_state::leaderboard::restore::v7::settled::{Seals, Settled};
 use leaderboard_app_state::log::batch::EntryId;
 
 use super::Rebuild;
@@ -35,12 +35,9 @@ impl Rebuild {
         let mut seals = self.seals.clone();
         let live = first.board_at(&self.id, entry)?;
         seals.note(live.board());
-        // An inherited entry is one that an earlier undo has left out. That undo has brought back
-        // what the entry takes, so the comparison at the end covers it.
-        if !self.inherited.entries.contains(&entry.index)
-            && let Some(mut restored) = self.second.as_ref().and_then(|it| it.settle(first, entry))
+        if !self.was_undone_earlier(entry)
+            && let Some(restored) = self.restored_at(first, entry)
         {
-            restored.advance(first, entry);
             self.compare(&restored, &live, &mut conflicts);
         }
         Some(InterimComparison { conflicts, seals })
@@ -49,8 +46,8 @@ impl Rebuild {
     /// Notes the shown rows, before an entry that may take them from the live board. `player` is
     /// the only player whom the entry concerns, or `None` if it may concern all.
     pub(super) fn note_shown(&mut self, first: &Leaderboard, entry: EntryId, player: Option<&str>) {
-        if self.inherited.entries.contains(&entry.index) {
-            return; // What an earlier undo has brought back is compared at the end.
+        if self.was_undone_earlier(entry) {
+            return;
         }
         // An entry about one player takes only that player's rows. An undo may have very many such
         // entries, so they must not cost a comparison of the whole board each.
@@ -58,6 +55,20 @@ impl Rebuild {
             Some(player) => self.note_shown_rows_of(first, player),
             None => self.note_all_shown_rows(first, entry),
         }
+    }
+
+    /// Whether an earlier undo has left out this entry. That undo has brought back what the entry
+    /// takes from the live board, so the comparison at the end of the log is enough.
+    fn was_undone_earlier(&self, entry: EntryId) -> bool {
+        self.inherited.entries.contains(&entry.index)
+    }
+
+    /// A copy of the second run's board, with the first run's bans and hidden players, and with its
+    /// seasons advanced to the time of `entry`.
+    fn restored_at(&self, first: &Leaderboard, entry: EntryId) -> Option<Settled<'_>> {
+        let mut restored = self.second.as_ref()?.settle(first, entry)?;
+        restored.advance(first, entry);
+        Some(restored)
     }
 
     /// Notes the shown rows of one player, unless all that hides them is undone.
@@ -80,10 +91,7 @@ impl Rebuild {
     /// players whom the second run ranks, and who have no row on the live board.
     fn note_all_shown_rows(&mut self, first: &Leaderboard, entry: EntryId) {
         let Some(live) = first.board_at(&self.id, entry) else { return };
-        let Some(mut restored) = self.second.as_ref().and_then(|it| it.settle(first, entry)) else {
-            return;
-        };
-        restored.advance(first, entry);
+        let Some(restored) = self.restored_at(first, entry) else { return };
         for conflict in self.shown_rows(&restored, first, &live) {
             let row = row_of(live.board(), &conflict).map(|(_, row)| row);
             self.shown.add(conflict, row.as_ref().map(|it| &it.hidden_by));

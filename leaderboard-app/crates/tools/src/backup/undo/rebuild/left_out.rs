@@ -18,6 +18,7 @@ use raft_grpc::LogIndex;
 
 use super::{Goal, Rebuild, is_submission};
 use crate::backup::undo::conflicts::Kind;
+use crate::backup::undo::mistake::ImportPart;
 
 impl Rebuild {
     /// Returns whether the second run leaves out an entry that the first run has just applied. If
@@ -32,7 +33,9 @@ impl Rebuild {
         let action = &logged.command.action;
         let is_named = match self.goal {
             // The board of a past moment is wanted. With `--before INDEX`, `mistake` is that index.
-            Goal::At { mistake, .. } => mistake == Some(index) && self.match_before(first, action),
+            Goal::At { mistake, .. } => {
+                mistake == Some(index) && self.match_before_option(first, action)
+            }
             Goal::Last | Goal::Undo(_) => self.match_selection(first, index, logged, response),
         };
         let is_inherited =
@@ -50,7 +53,7 @@ impl Rebuild {
 
     /// Whether the entry that `--before` names is left out. If so, the rules that it has changed
     /// become part of the mistake.
-    fn match_before(&mut self, first: &Leaderboard, action: &Action<'_>) -> bool {
+    fn match_before_option(&mut self, first: &Leaderboard, action: &Action<'_>) -> bool {
         // A hiding stays, because going back in time must never show a hidden score.
         if !self.is_for_board(action) || matches!(action, Action::HideScores { .. }) {
             return false;
@@ -75,17 +78,17 @@ impl Rebuild {
         // How often `--undo-file` has this index.
         let mentions = self.named.mentions(index);
         let scores = counted_scores(action, response);
-        // This is `Some` if the entry goes as a part of an import, and has a warning as its `Err`.
         let import = if is_for_board {
             // An index in `--undo` stands for a whole import, but in `--undo-file` for one entry.
             let names_import = is_listed && mentions == 0;
             self.mistake.continue_import(logged.command.provenance, scores, names_import)
         } else {
-            None
+            ImportPart::No
         };
+        let is_import_part = matches!(import, ImportPart::Undone { .. });
 
         // A range takes only scores, so that the work of moderators in that time stays.
-        let is_named = is_listed || import.is_some() || (is_in_range && is_submission(action));
+        let is_named = is_listed || is_import_part || (is_in_range && is_submission(action));
         if !is_named {
             // The operator is told how many changes in a range stay. The steps that only upload a
             // restored board are no changes: only the last step of a restore is one.
@@ -97,7 +100,7 @@ impl Rebuild {
             return false;
         }
         self.unmatched.remove(&index);
-        if import.is_some() {
+        if is_import_part {
             // This undo writes its named entries to the log, where later undos inherit them. So
             // each part of the import must be among them.
             self.named.entries.insert(index);
@@ -105,11 +108,11 @@ impl Rebuild {
 
         // It is a conflict if more or less goes than the operator can expect.
         let surprise = match import {
-            Some(Err(surprise)) => Some(surprise),
-            None if is_listed && !is_in_range => {
+            ImportPart::Undone { warning } => warning,
+            ImportPart::No if is_listed && !is_in_range => {
                 unexpected_scores(first, action, LogIndex(index), mentions, scores)
             }
-            Some(Ok(())) | None => None,
+            ImportPart::No => None,
         };
         if let Some(surprise) = surprise {
             self.conflicts.add(Kind::Extent, || format!("entry {index} {surprise}"));
@@ -159,11 +162,12 @@ impl Rebuild {
         if let Action::HideScores { player, .. } | Action::HidePlayer { player, .. } = *action {
             self.unhidden.insert(player.to_owned());
         }
-        // The rows that a left-out action has hidden may be ranked again. But a sanction that only
-        // repeats one that the second run has too has hidden nothing by mistake.
+        // The rows that a left-out action has hidden may be ranked again. The exception is a
+        // sanction that the second run has anyway, because it has hidden nothing by mistake.
         let repeats = self.second.as_ref().is_some_and(|it| is_in_force(action, it.state()));
         if has_counted(response) && !is_submission(action) && !repeats {
-            self.undone.add(action, 0, first.board(&self.id));
+            let submitted_scores = 0;
+            self.undone.add(action, submitted_scores, first.board(&self.id));
         }
     }
 }
@@ -187,8 +191,8 @@ const fn is_sanction(action: &Action<'_>) -> bool {
 fn is_in_force(action: &Action<'_>, state: &Leaderboard) -> bool {
     match *action {
         Action::Ban { player, keeps_scores, .. } => {
-            // A ban that keeps the scores hides their rows. Any other ban removes them from the
-            // open rankings.
+            // Only a ban that keeps the scores hides rows. Any other ban removes them from the open
+            // rankings. So the new ban hides more only if it alone keeps the scores.
             state.ban_of(player).is_some_and(|ban| ban.keeps_scores || !keeps_scores)
         }
         Action::HidePlayer { player, .. } => state.hiding_of(player).is_some(),

@@ -4,7 +4,8 @@
 //! The replay calls `before`, applies the entry to the first run, and calls `applied`. There the
 //! second run *follows* the entry, or *skips* it as a mistake. An action has *counted* if it took
 //! effect in the first run. A *gap* is a part of the log that the backup lacks. A *seal* makes the
-//! ranks of a season final.
+//! ranks of a season final. A row is *shown* if the second run ranks it although the live board
+//! hides it. A *conflict* is such an unwanted effect of the restore.
 //!
 //! The goal is the last board of that name (`Goal::Last`), the board at a past moment (`Goal::At`),
 //! or the board without the entries that the operator has *named* (`Goal::Undo`).
@@ -22,6 +23,7 @@ use raft_grpc::LogIndex;
 use super::{EarlierUndo, Goal, Rebuild, is_submission};
 use crate::backup::archive::point::format_gap;
 use crate::backup::archive::replay::Observer;
+use crate::backup::undo::conflicts::NO_SINGLE_ENTRY;
 use crate::exit::Failure;
 
 impl Observer for Rebuild {
@@ -44,9 +46,9 @@ impl Observer for Rebuild {
         self.rules_before = if may_change_rules { live.map(rules_of) } else { None };
         self.shown.before(live, action);
 
-        // The runs are compared before the live board goes, because the end of the log would not
-        // show its conflicts. An earlier undo needs no such comparison: the second run reaches its
-        // result anew, by leaving out the same mistake.
+        // Compare the runs before the live board is deleted or replaced, because the end of the log
+        // would not show that board's conflicts. A restore with an `undo` record is exempt: the
+        // second run leaves out the same mistake, and so reaches the same result.
         let may_replace_board = self.is_for_board(action)
             && matches!(
                 action,
@@ -56,7 +58,8 @@ impl Observer for Rebuild {
         self.interim = None;
         if may_replace_board {
             self.interim = self.compare_before(first, entry);
-            self.note_shown(first, entry, None);
+            let all_players = None;
+            self.note_shown(first, entry, all_players);
         } else if self.named.entries.contains(&entry.index) && !is_submission(action) {
             // The mistake may take hidden rows from the live board, which the second run may rank.
             self.note_shown(first, entry, action.player());
@@ -127,7 +130,7 @@ impl Rebuild {
     fn catch_up_after_gap(&mut self, first: &Leaderboard, entry: EntryId) {
         self.is_behind_gap = false;
         let found = self.second_run().resynchronize(first, entry);
-        self.conflicts.add_all(found, None);
+        self.conflicts.add_all(found, NO_SINGLE_ENTRY);
         if let Some(live) = first.board(&self.id) {
             self.seals.note(live);
         }
@@ -196,6 +199,7 @@ impl Rebuild {
     ) {
         let action = &logged.command.action;
         if response.outcome().is_ok() {
+            // A ban or hiding that stays limits the undoing of an earlier one.
             self.undone.end_pardon(action, LogIndex(entry.index));
             self.shown.after(first.board(&self.id), action);
             self.note_removal(action);
