@@ -205,7 +205,7 @@ impl Requests {
         let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;
-            // This node was removed for good, so it gets no entries and no answer from the leader.
+            // This node was removed, so it gets no more entries, and no answer from the leader.
             Ok(_) = leadership.wait_for(|known| known.is_gone) => Err(ReadError::NotAMember),
             answer = timeout_at(deadline, answer) => match answer {
                 Ok(Ok(answer)) => Ok(answer),

@@ -11,7 +11,7 @@
 //! - A delay is *standing* if it exceeds a quarter of the budget. It indicates a standing queue,
 //!   which unlike a burst does not drain by itself.
 //! - A *batch* is so few bytes that one round trip and one sync serve them all.
-//! - An *epoch* is the time during which proposals go to the same leader.
+//! - An *epoch* is the time during which proposals go to the same leader without an outage.
 //! - An *outage* is a time without a leader. It says nothing about the capacity after it.
 //!
 //! A standing delay alone does not start shedding, because a slow sync or round trip causes one

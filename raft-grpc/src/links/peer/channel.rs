@@ -43,9 +43,9 @@ impl ChannelSelector {
                 let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
                 let previous = rounds.insert(envelope.group, latest);
                 let begins_round = previous != Some(latest);
-                // A heartbeat may overtake entries, because it does not refer to those that are
-                // still on their way. A later message of the same round must not: it may ask
-                // whether earlier entries have arrived.
+                // A heartbeat begins a round. It may overtake entries, because it does not refer to
+                // those that are still on their way. A later message of the same round must not: it
+                // may ask whether earlier entries have arrived.
                 if begins_round && entries.is_empty() {
                     PeerChannel::Urgent
                 } else {

@@ -35,7 +35,7 @@ impl Links {
 
     /// Waits until the *spare* is lost. The spare is the link's connection for entries, which other
     /// requests borrow while the peer accepts no new connections. It is lost when the link is down,
-    /// or when it is stalled: it gets no receipts although the urgent connection does.
+    /// or when the spare is stalled: it gets no receipts although the urgent connection does.
     pub(crate) async fn await_loss_of_spare(&self, peer: NodeId) {
         let Some(mut connected) = self.with_connected_link(peer, |link| link.connected.subscribe())
         else {
