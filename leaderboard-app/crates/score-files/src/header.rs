@@ -62,7 +62,8 @@ impl Header {
         let selection = ColumnSelection::from_options(options);
         // The first record in which several headings fit equally well, with its line.
         let mut first_tie = None;
-        // A record may be the header if it has several filled cells, more than any record above.
+        // A chosen year such as `2024` counts as a heading only in a record that has several filled
+        // cells, more than any record above.
         let mut most_filled_above = 1;
         for record in records {
             let (line, width, names) = (record.line, record.cells.len(), record.texts());

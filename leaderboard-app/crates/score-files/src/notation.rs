@@ -144,7 +144,8 @@ impl Notation {
             // made of a typed `1:02` is 60 times as long, or is in a cell that shows no seconds.
             let is_real = |time| *kind != CellKind::HoursAndMinutes && time <= self.real_time_max;
             return Some(match self.times {
-                // The text itself shows that its last part is a fraction, as `1'23"45` does.
+                // Only a time like `1:21:45` or `1.21.45` can be read with seconds last. Any other,
+                // such as `1'23"45`, is taken to end in a fraction.
                 _ if !clock.is_ambiguous => clock.with_fraction_last(),
                 Some(Times::MinutesSecondsFraction) => clock.with_fraction_last(),
                 Some(Times::MinutesSeconds)

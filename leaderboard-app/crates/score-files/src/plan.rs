@@ -99,7 +99,8 @@ impl ReadingPlan {
             }
         };
 
-        // The choice is *open* if no heading has settled the player's or the score's column.
+        // The choice is *open* if several columns could have the player, or several the score, and
+        // no heading has decided between them.
         let has_open_choice = rows.header().is_some_and(Header::has_open_choice);
         match (findings.conclude(&rows, options), stop) {
             // A stop is not lost: whoever reads the rows by this plan comes to it again.

@@ -77,7 +77,8 @@ fn heading(columns: &Columns, at: usize) -> &str {
     columns.names.get(at).map_or("", String::as_str)
 }
 
-/// The candidates for `part`, which is `OF_PLAYER` or `OF_SCORE`, that pass the test `fits`.
+/// The candidates for `part`, which is `OF_PLAYER` or `OF_SCORE`, that pass the test `fits`. A
+/// column that was taken for its heading is kept without the test.
 fn keep_fitting(columns: &Columns, part: usize, fits: impl Fn(usize) -> bool) -> Vec<usize> {
     let all = columns.candidates(part);
     let taken = if part == OF_PLAYER { columns.player } else { columns.score };

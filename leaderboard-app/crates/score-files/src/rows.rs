@@ -201,7 +201,8 @@ impl<R> Rows<R> {
 }
 
 /// Finds the table in a sheet. The first attempt keeps the hidden columns. If that attempt guesses
-/// a hidden column, `--hidden` decides whether a second attempt skips them.
+/// a hidden column, `--hidden` decides whether a second attempt skips them. With `--hidden skip`,
+/// a failed first attempt is also followed by a second.
 fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> {
     let detect = |hidden| {
         let records = join_header_rows(sheet.first_records(hidden, options), options);
@@ -255,7 +256,7 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     } else {
         None
     };
-    // Output that was copied from a terminal, such as `1) "ada"`, is never read as a table.
+    // Text that was recognised as Redis in a terminal, such as `1) "ada"`, is not tried as a table.
     let may_be_table = allows(&[Format::Csv, Format::Tsv]) && redis != Some(RedisLayout::Terminal);
     let mut splits =
         if may_be_table { csv::separator_candidates(head, options) } else { Vec::new() };

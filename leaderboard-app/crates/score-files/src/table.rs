@@ -50,7 +50,7 @@ impl Table {
                 // No heading proves that the skipped lines have no scores.
                 header.is_guess = lines > 0;
             }
-            // Fails if one of the first rows looks like a further row of headings.
+            // Fails if the header's end is a guess, and one of the first rows looks like headings.
             _ => header.check_end(records)?,
         }
         if options.player_column.is_none() {
