@@ -81,8 +81,8 @@ impl Requests {
     /// Waits until this node knows a successor of `leader`. Returns `None` if this node has ended.
     ///
     /// `known_at_start` is the leader that this node knew when it sent the commands. If another
-    /// node has redirected the commands to `leader`, then `known_at_start` may be the predecessor of
-    /// `leader`, and must not pass for a successor. So the known leader has to change first.
+    /// node has redirected the commands to `leader`, then `known_at_start` may be the predecessor
+    /// of `leader`, and must not pass for a successor. So the known leader has to change first.
     async fn await_successor(
         &self,
         leader: NodeId,
