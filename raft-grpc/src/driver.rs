@@ -605,7 +605,7 @@ impl Driver {
             trail::log_committed(self.publisher.id(), &entries);
             let waiters = self.state.proposals.take_committed(&entries);
             self.apply.push(entries, waiters);
-            // Only in a simulation, about one batch in 20 also makes a snapshot due.
+            // In some simulations, about one batch in 20 also makes a snapshot due.
             *snapshot_due |= sim::buggify("a snapshot is taken early", 20);
         }
         if *snapshot_due {

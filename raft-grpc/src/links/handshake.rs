@@ -438,9 +438,10 @@ impl LocalNode {
         // peer's messages for itself (see `updates.rs`).
         let was_found_at_address = met.is_some() && met == hello.directory;
         match (direction, admission.admit_to_any_group(hello, met)) {
-            // After a restore from a backup, raft-core refuses a voter without a cluster id as a
-            // non-member. That includes a voter that has deleted a wrongly restored group in order
-            // to join. It must be connected before the log can name its directory, so admit it.
+            // After a restore from a backup, raft-core may refuse a voter without a cluster id as a
+            // non-member. That hits a voter that has deleted a wrongly restored group in order to
+            // join. The log can name its directory only while it is connected, so it is admitted
+            // once this host has found it at its address.
             (Direction::Inbound, Err(AdmissionError::NonMember))
                 if was_found_at_address && admission.is_member(hello.from) =>
             {

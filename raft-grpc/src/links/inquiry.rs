@@ -60,7 +60,7 @@ pub(crate) struct Inquiries {
     /// The log that all groups of this host share. `None` after a shutdown, and on a node that is
     /// no host.
     log: Mutex<Option<SharedLog>>,
-    /// Whether this host has ever joined a group, instead of bootstrapping it.
+    /// Whether this host has joined a group, or may have: a deleted or damaged log counts too.
     has_joined: AtomicBool,
     state: Mutex<InquiryState>,
     tasks: TaskTracker,
@@ -138,7 +138,7 @@ pub(crate) struct Inquiry {
 }
 
 impl Inquiries {
-    /// A host passes its `log`, and whether it has ever joined a group. Other nodes pass `None`.
+    /// A host passes its `log`, and whether it may have joined a group. Other nodes pass `None`.
     pub(crate) fn new(
         identity: &Arc<LocalNode>,
         groups: &Arc<GroupEndpoints>,

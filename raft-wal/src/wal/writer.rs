@@ -61,7 +61,7 @@ enum WriterWork {
     Writes(Vec<Write>),
     Compact(LogBase),
     /// Writes these entries again, in place of the segments that hold them. That repairs a damaged
-    /// segment.
+    /// segment, or erases the compacted entries that share a segment with these.
     Rewrite(Vec<Entry>, OnRewritten),
     /// Records that the node joins an existing cluster, and is no initial member.
     MarkJoined,

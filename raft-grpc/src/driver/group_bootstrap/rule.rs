@@ -101,7 +101,8 @@ impl BootstrapView<'_> {
         BootstrapVerdict::Proceed
     }
 
-    /// The other initial members whose last request has failed, or has found no participant.
+    /// The other initial members that have not answered yet, or whose last request has failed or
+    /// has found no participant.
     pub(super) fn missing_members(&self) -> impl Iterator<Item = NodeId> {
         self.members_that_are(Presence::Absent)
     }

@@ -106,8 +106,8 @@ impl Policy {
             return LeadershipDecision::Stay;
         }
         match self.reason_to_give_way() {
-            // This node's state machine stands still, but no other voter is ahead of it. So the
-            // entry may be slow on every node.
+            // This node's state machine stands still, but no other voter has been ahead of it for
+            // long. So the entry may be slow on every node.
             Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => LeadershipDecision::Stay,
             // This node's entries reach no majority. The watchdog makes such a leader step down
             // instead: a voter that the leader still reaches may share the leader's trouble.
