@@ -72,8 +72,7 @@ const PAGE_BYTES_MAX: u64 = 1 << 20;
 /// that wait to be sent.
 const ANSWER_BYTES_PER_CLIENT: usize = 16 << 10;
 
-/// For a simulation: the balancer believes that no copy of a write can
-/// have counted so far.
+/// For a simulation: the balancer believes that no copy of a write can have counted so far.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct NothingApplied {
@@ -92,11 +91,15 @@ pub(crate) struct RetryCounters {
 impl RetryCounters {
     fn record(&self, result: &AttemptResult) {
         let counter = match result {
+            // An answer is not counted, and neither is a lack or a change of connections.
             AttemptResult::Answered(_)
             | AttemptResult::NoPermit
             | AttemptResult::Diverted { .. } => return,
+            // No node has seen the request.
             AttemptResult::Unreachable(_) | AttemptResult::Withdrawn(_) => &self.unreachable,
+            // The node has refused the request, or belongs to another cluster.
             AttemptResult::Refused(_) | AttemptResult::Misdirected(_) => &self.refused,
+            // The request was sent. Then the connection broke, or the balancer stopped waiting.
             AttemptResult::Broken(_)
             | AttemptResult::Abandoned(_)
             | AttemptResult::Stalled
@@ -200,7 +203,7 @@ impl Forwarder {
             None => ReadStep::Alone,
         };
         let mut response = match step {
-            ReadStep::Shared(response) if is_as_good_as_own(&response, request) => {
+            ReadStep::Shared(response) if accepts_shared_answer(&response, request) => {
                 sim::probe("a read shares the answer to another");
                 response.map(ReplyBody::from)
             }
@@ -208,20 +211,20 @@ impl Forwarder {
                 // Boxed, so that the future of other requests stays small.
                 Box::pin(self.forward_and_share(request, flight)).await
             }
-            // The request goes for itself. The binding keeps a flight, if there is one, until the
-            // answer arrives: dropping the flight tells the next batch to go.
+            // The request shares nothing, but it may still have a flight. Dropping a flight tells
+            // the next batch to go, so the binding keeps the flight until the answer has arrived.
             _flight => self.admit_and_forward(request).await,
         };
 
-        // The client has sent no idempotency key, so the balancer has made one.
-        if let Some(key) = &request.given_key {
-            // After an unknown outcome, the client can repeat the request with this key.
-            response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
+        // A write that came without an idempotency key was given one by the balancer. Return that
+        // key, so that the client can repeat the write after an unknown outcome.
+        if let Some(generated_key) = &request.given_key {
+            response.headers_mut().insert(IDEMPOTENCY_KEY, generated_key.clone());
         }
 
-        // An answer of an unconfirmed cluster may come from the wrong log. Tell the client so, and
-        // keep that log's index out of its session. A 421 keeps its header, which names the node's
-        // cluster.
+        // An answer of an unconfirmed cluster may come from the wrong log. `NO_CLUSTER` tells the
+        // client so, and the session's cookies do not get that log's index. A 421 is not marked,
+        // because its `Raft-Cluster` must name the node's cluster.
         if request.targets_unconfirmed_cluster()
             && response.status() != StatusCode::MISDIRECTED_REQUEST
         {
@@ -247,7 +250,11 @@ impl Forwarder {
 
         let (head, body) = response.into_parts();
         let limit = request.time_left().min(self.try_timeout);
-        let Ok(Ok(body)) = timeout(limit, body.collect()).await.map(|it| it.map_err(drop)) else {
+        let whole_body = match timeout(limit, body.collect()).await {
+            Ok(collected) => collected.ok(),
+            Err(_elapsed) => None,
+        };
+        let Some(body) = whole_body else {
             // The body broke off or came too late. Release the other reads, and read again.
             drop(flight);
             return self.admit_and_forward(request).await;
@@ -260,6 +267,7 @@ impl Forwarder {
     /// Waits for permits in the request's lane, and holds them during all attempts.
     async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
+        // The weight is the estimated cost. A light request weighs 1, and a heavy request more.
         let weight = request.cost.expected_weight(&self.sizes);
         let permit = self.lane_limits.enter(lane, weight, request.arrived, request.deadline);
         let Some(_permit) = permit.await else {
@@ -287,10 +295,9 @@ impl Forwarder {
         let mut last_step = None;
 
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
-        // If `next_node` is set, it goes before the rest of the round.
+        // If `next_node` is set, it is tried before the rest of `round`.
         let mut next_node = round.next();
-        // If too many requests wait at the first choice, the round begins at another node, which
-        // relieves it.
+        // If the first choice is crowded, the round begins at a *relief* node that is not.
         if let Some(first_choice) = &next_node
             && let Some(relief) = self.nodes.relief_for(first_choice, lane)
         {
@@ -302,16 +309,17 @@ impl Forwarder {
         let limit = loop {
             let Some(node) = next_node.take().or_else(|| round.next()) else {
                 // All nodes of this round have failed.
-                let Some((next, pause)) = state.next_round() else { break AttemptLimit::Policy };
+                let Some((new_state, pause)) = state.next_round() else {
+                    break AttemptLimit::Policy;
+                };
                 sleep(pause.min(request.time_left())).await;
-                state = next;
+                state = new_state;
+                // The new round prefers no node.
                 round = self.nodes.attempt_order_from(None);
                 continue;
             };
 
-            // This request comes from a balancer, and the node is a balancer too. Balancers can
-            // form a circle, so an unhealthy one may itself be waiting for this balancer.
-            if request.is_relayed && node.is_balancer() && !node.is_healthy() {
+            if may_form_circle(request, &node) {
                 continue;
             }
             if let Some(step) = last_step
@@ -321,28 +329,31 @@ impl Forwarder {
             }
 
             let result = self.attempt(&node, request, lane, state, &mut failures).await;
-            let (next, step) = state.next_step(self.event_of(&result, &node, request));
-            state = next;
+            let (new_state, step) =
+                state.next_step(self.classify_for_policy(&result, &node, request));
+            state = new_state;
             last_step = Some(step);
 
             match (step, result) {
                 (RetryStep::HandOn, AttemptResult::Answered(answer)) => return answer,
                 (RetryStep::HandOnWithoutRenewal, AttemptResult::Answered(mut answer)) => {
                     sim::probe("the key of a retry has expired");
-                    // The refusal offers a later index, with which the write could count twice.
+                    // The write has expired while in doubt. The refusal offers a later index, but
+                    // with that index the write could count twice.
                     answer.headers_mut().remove(IDEMPOTENCY_SINCE);
                     return answer;
                 }
                 (RetryStep::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id))) => {
                     return wrong_cluster(id).map(ReplyBody::from);
                 }
-                // The write has expired, and no time is left to send it with a later index.
-                (RetryStep::SameNode, AttemptResult::Answered(answer))
+                // The write has expired, and is not in doubt. It goes to the same node again with a
+                // later index. If no time is left for that, the client gets the refusal.
+                (RetryStep::Renew, AttemptResult::Answered(answer))
                     if request.time_left() < RETRY_MIN =>
                 {
                     return answer;
                 }
-                (RetryStep::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
+                (RetryStep::Renew, _) => round = self.nodes.attempt_order_from(Some(node)),
                 // All other steps follow a failed attempt.
                 (_, result) => {
                     if step == RetryStep::FollowLeader
@@ -350,10 +361,9 @@ impl Forwarder {
                     {
                         round = self.nodes.attempt_order_from(Some(Arc::clone(&new.leader)));
                     }
-                    report_to_simulation(&result, request, state);
-                    self.retries.record(&result);
-                    failures.record(&node, result);
+                    self.record_failure(&node, result, request, state, &mut failures);
                     if step == RetryStep::Resend {
+                        // The same node gets the request again, on a separate connection.
                         next_node = Some(node);
                     }
                 }
@@ -363,6 +373,20 @@ impl Forwarder {
             }
         };
         self.give_up(request, lane, state, failures, limit)
+    }
+
+    /// Records a failed attempt for a simulation, in the counters, and in the request's `failures`.
+    fn record_failure(
+        &self,
+        node: &Arc<Node>,
+        result: AttemptResult,
+        request: &ClientRequest,
+        state: RetryState,
+        failures: &mut Failures,
+    ) {
+        report_to_simulation(&result, request, state);
+        self.retries.record(&result);
+        failures.record(node, result);
     }
 
     /// The answer to a request for which `limit` allows no further attempt.
@@ -382,8 +406,8 @@ impl Forwarder {
         failures.into_response(request, state, limit)
     }
 
-    /// Checks that there is time for the retry that `step` asks for. If the retry is charged, this
-    /// also takes it from the retry budget.
+    /// Checks that there is time for the retry that `step` asks for. A *charged* retry must also be
+    /// granted by the retry budget, which limits the load that retries add.
     fn admit_retry(&self, request: &ClientRequest, step: RetryStep) -> Result<(), AttemptLimit> {
         if request.time_left() < RETRY_MIN {
             return Err(AttemptLimit::Deadline);
@@ -391,7 +415,8 @@ impl Forwarder {
         if step == (RetryStep::NextNode { is_charged: true }) {
             let budget = self.budgets.for_request(request.is_write());
             let is_granted = budget.try_acquire_retry(Instant::now());
-            if !is_granted || sim::buggify("the budget for retries is spent", 3) {
+            let one_in = 3;
+            if !is_granted || sim::buggify("the budget for retries is spent", one_in) {
                 return Err(AttemptLimit::Budget);
             }
         }
@@ -416,14 +441,20 @@ impl Forwarder {
     }
 
     /// Translates the result of an attempt into the input of the retry policy.
-    fn event_of(&self, result: &AttemptResult, node: &Node, request: &ClientRequest) -> AttemptEnd {
+    fn classify_for_policy(
+        &self,
+        result: &AttemptResult,
+        node: &Node,
+        request: &ClientRequest,
+    ) -> AttemptEnd {
         match result {
             AttemptResult::Answered(answer) if is_expired(answer) => AttemptEnd::KeyExpired,
             AttemptResult::Answered(answer) => {
                 AttemptEnd::Answered { is_final: is_final_for_all_attempts(answer) }
             }
             AttemptResult::Refused(refused) => {
-                // If the leader sheds a write, it is useless to send the write through a follower.
+                // An overloaded leader *sheds* writes. Another node would only forward the write to
+                // that same leader.
                 let is_shed = refused.is_overload()
                     && request.is_write()
                     && !request.is_upload()
@@ -431,23 +462,30 @@ impl Forwarder {
                 let cause = if is_shed { Cause::Shed } else { refused.cause() };
                 AttemptEnd::Refused(refused.outcome, cause)
             }
-            // The node belongs to the served cluster, and the client has named another one.
+            // A 421 has the `id` of the node's cluster. Here that is the served cluster, and the
+            // client itself has named another one.
             AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if request.names_cluster && self.nodes.cluster_id().as_ref() == Some(id) =>
             {
                 AttemptEnd::WrongCluster
             }
-            // The node belongs to the confirmed cluster, which the request did not name.
+            // The node's cluster is the confirmed one, so the balancer has named an outdated one.
             AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if self.nodes.served_cluster().is_some_and(|it| it.is_confirmed && it.id == id) =>
             {
                 AttemptEnd::OutdatedCluster
             }
+            // The node is in a foreign cluster, is unreachable, or has only busy connections.
             AttemptResult::Misdirected(_)
             | AttemptResult::Unreachable(_)
             | AttemptResult::NoPermit => AttemptEnd::NotDelivered,
+            // The balancer has stopped waiting for a connection.
             AttemptResult::Withdrawn(_) => AttemptEnd::Withdrawn,
+            // The request needs a separate connection, in place of the multiplexed one.
             AttemptResult::Diverted { was_sent } => AttemptEnd::Diverted { was_sent: *was_sent },
+            // The request was sent. The connection broke or the wait timed out (`Broken`,
+            // `Abandoned`), the node fell silent (`Stalled`) or is an outlier (`Overtaken`), or a
+            // request that had to stay with its node may leave again (`Unpinned`).
             AttemptResult::Broken(_)
             | AttemptResult::Abandoned(_)
             | AttemptResult::Stalled
@@ -483,9 +521,9 @@ impl Forwarder {
 
         let result = self.send_and_judge_node(node, request, lane, failures).await;
         if let AttemptResult::Answered(answer) = &result {
-            // Keep the answer's log index for the `Idempotency-Since` of later attempts. An index
-            // has a meaning only in the served cluster's log. The refusal of an expired write
-            // brings the index for its next copy.
+            // The balancer keeps the answer's log index for later `Idempotency-Since` headers, if
+            // the index is from the served cluster's log. It also keeps the index from the refusal
+            // of an expired write, because the write's next copy needs that index.
             let named_cluster = request.headers.get(RAFT_CLUSTER);
             let is_from_served_cluster = named_cluster.is_some_and(|id| self.nodes.serves(id));
             if is_from_served_cluster || is_expired(answer) {
@@ -497,13 +535,19 @@ impl Forwarder {
             if !answer.status().is_server_error() {
                 // This node could answer the request in time. So the nodes at which earlier
                 // attempts timed out were at fault, and not the request.
-                for late in failures.late.drain(..) {
-                    late.count_as_node_error(node);
+                for timed_out in failures.timed_out.drain(..) {
+                    timed_out.count_as_node_error(node);
                 }
             }
         }
         result
     }
+}
+
+/// Whether the request comes from a balancer, and the supposed node is an unhealthy balancer.
+/// Balancers can form a circle, so that node may itself be waiting for this balancer.
+fn may_form_circle(request: &ClientRequest, node: &Node) -> bool {
+    request.is_relayed && node.is_balancer() && !node.is_healthy()
 }
 
 /// Tells a simulation which rare cases it has reached, and what the balancer believes of a write.
@@ -538,7 +582,7 @@ fn is_expired<B>(answer: &Response<B>) -> bool {
 
 /// Whether a read accepts the answer that another read of its batch has got. It accepts a server
 /// error only if it has no time left for an attempt of its own.
-fn is_as_good_as_own(shared: &Response<Bytes>, request: &ClientRequest) -> bool {
+fn accepts_shared_answer(shared: &Response<Bytes>, request: &ClientRequest) -> bool {
     match shared.status() {
         StatusCode::OK | StatusCode::NOT_MODIFIED => true,
         status => status.is_server_error() && request.time_left() < RETRY_MIN,

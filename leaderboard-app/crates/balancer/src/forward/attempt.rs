@@ -20,7 +20,7 @@ use crate::request::{ClientRequest, remove_hop_by_hop};
 
 /// The codes of refusals whose cause a retry does not remove: an overloaded cluster, and a leader
 /// with a full disk that no other node can replace.
-const LASTING: [&str; 2] = ["overloaded", "disk_full"];
+const LASTING_CODES: [&str; 2] = ["overloaded", "disk_full"];
 
 /// How one attempt ended.
 pub(crate) enum AttemptResult {
@@ -28,14 +28,14 @@ pub(crate) enum AttemptResult {
     Answered(Response<ReplyBody>),
     /// The node has refused the request, and another node may accept it.
     Refused(Box<Rejection>),
-    /// The node has not acted, because the request names another cluster. The claim is the cluster
-    /// that the node reports as its own.
+    /// The node has not acted, because the request names another cluster than the node's. This
+    /// holds the cluster that the node reports as its own.
     Misdirected(ClusterClaim),
     /// No node has seen the request, usually because there is no connection.
     Unreachable(String),
     /// Nothing was sent, because all connections that the request may use at this node stayed busy.
     NoPermit,
-    /// Nothing was sent, because the balancer stopped waiting for a connection, for this reason.
+    /// Nothing was sent, because the balancer stopped waiting for a connection. The text says why.
     Withdrawn(&'static str),
     /// The request needs a connection of its own, in place of the multiplexed one that requests
     /// share. If the request `was_sent`, the node may have run it.
@@ -48,8 +48,8 @@ pub(crate) enum AttemptResult {
     Stalled,
     /// The balancer stopped waiting for the answer, because the node is much slower than others.
     Overtaken,
-    /// The request was suspected of stalling nodes, and so was [pinned](crate::forward::poison) to
-    /// this node. The pin has ended without an answer.
+    /// The request was suspected of stalling nodes, so it was [*pinned*](crate::forward::poison):
+    /// it had to stay with this node. It may leave again, and has got no answer.
     Unpinned,
     /// The balancer stopped waiting for the answer, because the leader has changed.
     LeaderChanged(Successor),
@@ -102,7 +102,7 @@ impl Rejection {
     }
 
     pub(crate) fn cause(&self) -> Cause {
-        if LASTING.contains(&self.code.as_str()) {
+        if LASTING_CODES.contains(&self.code.as_str()) {
             Cause::Lasting
         } else if self.response.status() == StatusCode::SERVICE_UNAVAILABLE {
             Cause::Unavailable
@@ -139,8 +139,8 @@ pub(crate) async fn classify_response(
 
     let headers = answer.headers_mut();
     remove_hop_by_hop(headers);
-    // `Coalesce-By` is meant for the balancer only. Nodes send it only together with
-    // `Raft-Cluster`, which most answers lack.
+    // `Coalesce-By` is meant for the balancer, not for the client. Only an answer that has
+    // `Raft-Cluster` can have it, so most answers skip the removal.
     if headers.contains_key(RAFT_CLUSTER) {
         headers.remove(COALESCE_BY);
     }
@@ -163,12 +163,14 @@ async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> At
 
     let RetryAdvice { code, outcome, retry } = match serde_json::from_slice(&body) {
         Ok(advice) => advice,
-        // The answer to HEAD has no body, and so no advice. HEAD only reads, so a retry is safe.
+        // The answer to HEAD has no body, and so no advice. It is treated as an overload, after
+        // which a retry is safe, because HEAD only reads.
         Err(_) if request.method == Method::HEAD && head.status.is_server_error() => RetryAdvice {
             code: "overloaded".to_owned(),
             outcome: Outcome::NotApplied,
             retry: Retry::Safe,
         },
+        // Any other answer without advice goes to the client as it is.
         Err(_) => {
             return AttemptResult::Answered(Response::from_parts(head, ReplyBody::from(body)));
         }
@@ -183,7 +185,7 @@ async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> At
     let response = Response::from_parts(head, ReplyBody::from(body));
     let may_retry = match retry {
         Retry::Safe => true,
-        // Every copy of an idempotent write has the same key.
+        // Each attempt of an idempotent write has the same idempotency key.
         Retry::SameKeyOnly => request.is_idempotent(),
         Retry::Never => false,
     };

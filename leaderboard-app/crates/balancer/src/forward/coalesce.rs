@@ -9,8 +9,8 @@
 //! sent. The first read of a batch sends the flight for all. It does so when an earlier flight
 //! ends, when [`BATCH_TARGET`] reads have joined, or after [`LINGER_MAX`].
 //!
-//! The caller does not coalesce pages that a node must count for a rate limit: those with a player
-//! token, and all pages while a node has `--rate-limit`.
+//! A node must see each read that counts for a rate limit. So the caller does not coalesce reads
+//! with a player token, nor any read of a page while a node has `--rate-limit`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -29,6 +29,9 @@ const LINGER_MAX: Duration = Duration::from_millis(2);
 /// A batch with this many reads is worth a request, and is sent at once. If all reads waited in one
 /// batch, the balancer would idle while the node works.
 const BATCH_TARGET: usize = 24;
+
+/// A simulation may lower [`BATCH_TARGET`] down to this.
+const BATCH_TARGET_MIN: usize = 1;
 
 /// The tolerance in comparing deadlines. Reads with the same time limit may reach a batch in a
 /// slightly different order than the one in which they got their deadlines.
@@ -81,7 +84,7 @@ pub(crate) enum ReadStep<'a> {
 pub(crate) struct Flight<'a> {
     coalescer: &'a Coalescer,
     key: Bytes,
-    /// It is `None` for the first read of a page, which no other read may join.
+    /// Passes the answer to the batch's other reads. The first read of a page has no batch.
     answer: Option<watch::Sender<SharedAnswer>>,
     /// Other reads can still join this flight's batch.
     is_open: bool,
@@ -95,29 +98,21 @@ impl Coalescer {
             let mut pages = lock(&self.0);
             let flights = pages.entry(key.clone()).or_default();
             match &flights.open {
-                // This read could miss its deadline while it waits for the batch's answer.
+                // The batch may take until its own, later deadline. This read cannot wait so long.
                 Some(batch) if batch.deadline > deadline + DEADLINE_SLACK => {
                     return ReadStep::Alone;
                 }
                 Some(batch) => {
                     flights.joined += 1;
-                    if flights.joined == sim::knob("reads in a batch", BATCH_TARGET, 1) {
+                    let target = sim::knob("reads in a batch", BATCH_TARGET, BATCH_TARGET_MIN);
+                    if flights.joined == target {
                         flights.send_now.notify_one();
                     }
                     Role::Waiter(batch.answer.clone())
                 }
                 None => {
-                    // This read begins a flight. If another flight is under way, it opens a batch.
-                    flights.joined = 0;
-                    flights.count += 1;
-                    let is_open = flights.count > 1;
-                    let answer = if is_open {
-                        let (sender, receiver) = watch::channel(None);
-                        flights.open = Some(OpenBatch { answer: receiver, deadline });
-                        Some(sender)
-                    } else {
-                        None
-                    };
+                    let answer = flights.begin_flight(deadline);
+                    let is_open = answer.is_some();
                     let flight = Flight { coalescer: self, key, answer, is_open };
                     Role::Sender { flight, send_now: Arc::clone(&flights.send_now) }
                 }
@@ -140,6 +135,22 @@ impl Coalescer {
                 ReadStep::Send(flight)
             }
         }
+    }
+}
+
+impl Flights {
+    /// Counts a new flight, for a read with this deadline. If another flight is under way, this
+    /// opens a batch, and returns the channel for the batch's answer.
+    fn begin_flight(&mut self, deadline: Instant) -> Option<watch::Sender<SharedAnswer>> {
+        self.joined = 0;
+        self.count += 1;
+        let is_only_flight = self.count == 1;
+        if is_only_flight {
+            return None;
+        }
+        let (sender, receiver) = watch::channel(None);
+        self.open = Some(OpenBatch { answer: receiver, deadline });
+        Some(sender)
     }
 }
 

@@ -7,12 +7,11 @@
 //!
 //! - streams, an operator's requests, and requests with a long body,
 //! - reads whose answer is expected to be long, because a similar read had a long answer,
-//! - all requests while the mux cannot be opened, or its opening is stuck although the node answers
-//!   the balancer's health probes.
+//! - all requests while the mux cannot be opened, or is slow to open although the node is healthy.
 //!
 //! A separate connection needs a *permit*: each *lane*, or kind of request, has a limited number of
-//! them for each node. It has no pings, so if it dies silently, a write at the leader can wait
-//! until its deadline.
+//! permits for each node. Unlike the mux, a separate connection has no pings. So if it dies
+//! silently, a write that waits on it for the leader may wait until its deadline.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +26,7 @@ use super::attempt::AttemptResult;
 use super::failover::SLOW;
 use super::failures::{Failures, LEADER_CHANGED, SILENT};
 use crate::lane::Lane;
-use crate::nodes::health::LATE;
+use crate::nodes::health::LATE as MUCH_SLOWER;
 use crate::nodes::mux::MuxConnection;
 use crate::nodes::node::Node;
 use crate::nodes::pool::Connection;
@@ -35,6 +34,9 @@ use crate::request::ClientRequest;
 
 /// A request with a longer body uses a separate connection, so that it does not hold up others.
 const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
+
+/// A simulation may lower [`SHARED_BODY_BYTES_MAX`] down to this.
+const SIMULATED_BODY_BYTES_MIN: usize = 16;
 
 const NO_CONNECTION: &str = "no connection in time";
 
@@ -92,9 +94,9 @@ impl Forwarder {
         let wait_end = Instant::now() + wait;
 
         if may_use_mux {
-            // Opening a mux to a far node can take most of a request's time. If the node is
-            // healthy, the request goes on to a separate connection at `wait_end`, because one may
-            // be idle.
+            // Opening a mux to a far node can take most of a request's time, while a separate
+            // connection may be idle. So at a healthy node, this wait ends at `wait_end`. At an
+            // unhealthy node, it goes on until connecting is overdue or the deadline has come.
             let is_healthy_at_wait_end = async {
                 sleep_until(wait_end).await;
                 node.is_healthy()
@@ -114,7 +116,8 @@ impl Forwarder {
             if connections.taken() == lane.connections_per_node() {
                 sim::probe("a request waits for a separate connection");
             }
-            let permit = connections.acquire(1, Priority::New, wait_end).await;
+            let permit_count = 1;
+            let permit = connections.acquire(permit_count, Priority::New, wait_end).await;
             let Some(permit) = permit else { return Err(AttemptResult::NoPermit) };
             let overdue = self.wait_connect_overdue(node);
             tokio::select! {
@@ -147,21 +150,21 @@ impl Forwarder {
     /// Resolves when there is evidence that the request waits at the wrong node: the node has
     /// stopped answering probes, it is much slower than the others, or the leader has changed.
     async fn wait_for_better_node(&self, node: &Arc<Node>) -> AttemptResult {
-        let led_by = self.nodes.last_leader();
+        let leader_before = self.nodes.last_leader();
         let successor = async {
             sleep(SLOW).await;
-            // The request is slow. Have the speed of the nodes compared soon.
+            // The request is slow, so the balancer should soon compare the speed of the nodes.
             self.outliers.hurry();
             // The node has not seen the request, so the request cannot be what has stalled it.
             let may_leave_stalled = true;
-            self.failover.wait_for_new_leader(node, led_by, may_leave_stalled).await
+            self.failover.wait_for_new_leader(node, leader_before, may_leave_stalled).await
         };
         tokio::select! {
             biased;
             () = node.wait_unresponsive() => AttemptResult::Withdrawn(SILENT),
-            () = node.wait_overtaken() => AttemptResult::Withdrawn(LATE),
+            () = node.wait_overtaken() => AttemptResult::Withdrawn(MUCH_SLOWER),
             successor = successor => {
-                self.nodes.record_leader_change(&successor.leader, led_by);
+                self.nodes.record_leader_change(&successor.leader, leader_before);
                 AttemptResult::Withdrawn(LEADER_CHANGED)
             }
             // `wait_unresponsive` does not resolve for a node that is down already. The request
@@ -174,8 +177,9 @@ impl Forwarder {
 }
 
 fn fits_mux(request: &ClientRequest) -> bool {
-    let bytes_max = sim::knob("bytes of a multiplexed body", SHARED_BODY_BYTES_MAX, 16);
-    // A request that cannot be repeated must not fail because of other requests. And a multiplexed
-    // connection carries only complete answers.
+    let bytes_max =
+        sim::knob("bytes of a multiplexed body", SHARED_BODY_BYTES_MAX, SIMULATED_BODY_BYTES_MIN);
+    // Other requests can break the mux, so it carries only requests that are safe to repeat. It
+    // carries no streams, because it has only complete answers.
     request.is_idempotent() && request.body.len() <= bytes_max && !request.wants_stream()
 }

@@ -51,7 +51,7 @@ struct LeaderReport {
 #[derive(Debug)]
 pub(crate) struct Successor {
     pub(crate) leader: Arc<Node>,
-    /// The node at which the request waits gives no sign of life, so it may have *stalled*.
+    /// The request would leave a node that gives no sign of life, and so may have *stalled*.
     pub(crate) leaves_stalled: bool,
 }
 
@@ -71,7 +71,7 @@ impl Failover {
             self.reports.send_replace(all.iter().map(unknown).collect());
             let polls = all.iter().enumerate().map(|(at, node)| self.poll_node(at, node, prober));
             // The polls never end by themselves. They are dropped when the last slow request has
-            // gone, or after `POLLING_MAX`.
+            // gone, or after `POLLING_MAX`. Without nodes, `join_all` would end at once.
             tokio::select! {
                 _ = join_all(polls), if !all.is_empty() => {}
                 _ = timeout(POLLING_MAX, self.reports.closed()) => {}
@@ -103,21 +103,22 @@ impl Failover {
     /// Waits until a request that is pending at `node` should be sent again, to a new leader. A
     /// majority of the nodes must name that leader, and one of these must hold:
     ///
-    /// - The leader differs from `led_by`, the leader when the request was sent (or `NO_LEADER`).
+    /// - The leader differs from `leader_before`, the id of the leader when the request was sent
+    ///   (or `NO_LEADER`).
     /// - `node` is not the leader and does not name it, so `node` cannot forward the request.
     ///
-    /// Unless `may_leave_stalled`, this also waits until `node` shows that it has not stalled, by
-    /// naming the new leader or no leader.
+    /// A request that may itself stall nodes has `may_leave_stalled` false. Such a request waits
+    /// until `node` shows that it is alive, by naming the new leader or no leader.
     pub(crate) async fn wait_for_new_leader(
         &self,
         node: &Arc<Node>,
-        mut led_by: u64,
+        mut leader_before: u64,
         may_leave_stalled: bool,
     ) -> Successor {
         let mut reports = self.reports.subscribe();
         self.is_needed.notify_one();
         loop {
-            let found = find_new_leader(&reports.borrow_and_update(), node, &mut led_by);
+            let found = find_new_leader(&reports.borrow_and_update(), node, &mut leader_before);
             if let Some(found) = found
                 && (may_leave_stalled || !found.leaves_stalled)
             {
@@ -129,22 +130,22 @@ impl Failover {
     }
 }
 
-/// Checks the conditions of `wait_for_new_leader` once, except for the one about a stall.
+/// The leader that a majority names, if it is not `leader_before` or `node` cannot forward to it.
 fn find_new_leader(
     reports: &[LeaderReport],
     node: &Arc<Node>,
-    led_by: &mut u64,
+    leader_before: &mut u64,
 ) -> Option<Successor> {
     let (leader_id, leader) = leader_of_majority(reports)?;
-    // If no leader was known when the request was sent, later calls compare with the first leader
-    // that a majority names.
-    if *led_by == NO_LEADER {
-        *led_by = leader_id;
+    // No leader was known when the request was sent. So the first leader that a majority names
+    // becomes `leader_before`, for this call and the later ones.
+    if *leader_before == NO_LEADER {
+        *leader_before = leader_id;
     }
 
     let report_of_node = reports.iter().find(|report| Arc::ptr_eq(&report.node, node));
     let named_by_node = report_of_node.and_then(|report| report.leader);
-    let has_leader_changed = *led_by != leader_id;
+    let has_leader_changed = *leader_before != leader_id;
     let cannot_forward =
         node.id() != Some(leader_id) && named_by_node.is_some_and(|id| id != leader_id);
     if !has_leader_changed && !cannot_forward {

@@ -13,11 +13,12 @@ use crate::forward::poison::StalledNodes;
 use crate::forward::reply::ReplyBody;
 use crate::forward::retry::RetryState;
 use crate::nodes::cluster::{REPLACED, UNCONFIRMED};
-use crate::nodes::health::LATE;
+use crate::nodes::health::LATE as MUCH_SLOWER;
 use crate::nodes::node::{Node, TimedOutAttempt};
 use crate::problem::{Code, Outcome, Problem};
 use crate::request::ClientRequest;
 
+// Reasons for leaving a node, as the client's error gives them.
 pub(crate) const SILENT: &str = "the node fell silent";
 pub(crate) const LEADER_CHANGED: &str = "the leader changed";
 
@@ -34,12 +35,13 @@ pub(crate) enum AttemptLimit {
 
 #[derive(Default)]
 pub(crate) struct Failures {
+    /// The number of failed attempts.
     pub(crate) count: u32,
     /// Attempts that timed out although the node had enough time. They count against their nodes
     /// if another node answers the request.
-    pub(crate) late: Vec<TimedOutAttempt>,
-    /// Whether the balancer had confirmed that the cluster of the last attempt is the right one,
-    /// because enough of its nodes belong to it. It is `None` if the balancer knew no cluster.
+    pub(crate) timed_out: Vec<TimedOutAttempt>,
+    /// Whether the cluster that the last attempt named was *confirmed*: enough of the balancer's
+    /// nodes have belonged to it. This is `None` if the balancer knew no cluster.
     pub(crate) is_cluster_confirmed: Option<bool>,
     /// More nodes answer for other clusters than for the confirmed one, as after a restore.
     pub(crate) is_cluster_replaced: bool,
@@ -49,9 +51,10 @@ pub(crate) struct Failures {
     pub(crate) had_no_permit: bool,
     /// The next attempt cannot use the multiplexed connection.
     pub(crate) needs_separate: bool,
-    /// An attempt has sent the request, apart from attempts that were diverted to another
-    /// connection. This only chooses the kind of error. The outcome comes from [`RetryState`].
+    /// An attempt has sent the request. A `Diverted` attempt does not set this, even if it was
+    /// sent. So this only chooses the kind of error, and [`RetryState`] decides the outcome.
     was_sent: bool,
+    /// Some node could not be reached.
     was_unreachable: bool,
     last_refusal: Option<Box<Rejection>>,
     last_error: Option<String>,
@@ -63,6 +66,8 @@ impl Failures {
         self.count += 1;
         match result {
             AttemptResult::Unreachable(_) => self.was_unreachable = true,
+            // All connections were busy, the balancer stopped waiting for one, or the request must
+            // change to a separate connection.
             AttemptResult::NoPermit
             | AttemptResult::Withdrawn(_)
             | AttemptResult::Diverted { .. } => {}
@@ -77,11 +82,13 @@ impl Failures {
                 self.last_refusal = Some(refused);
                 return;
             }
-            // The write is in doubt, and this answer holds only for the last attempt.
+            // An answer is a failure only for a write in doubt, if it refuses just the last
+            // attempt.
             AttemptResult::Answered(answer) => {
                 format!("one was refused with {}, but an earlier one may count", answer.status())
             }
-            // A node of another cluster does not replace the error of an earlier attempt.
+            // The node belongs to another cluster. That is reported only if there is no other
+            // error.
             AttemptResult::Misdirected(_) if self.last_error.is_some() => return,
             AttemptResult::Misdirected(_) => {
                 "the node does not belong to the balancer's cluster".to_owned()
@@ -99,8 +106,9 @@ impl Failures {
                 "the request needs a separate connection".to_owned()
             }
             AttemptResult::Stalled => SILENT.to_owned(),
+            // The request had to stay with this node for a while, and has got no answer there.
             AttemptResult::Unpinned => "no answer in time".to_owned(),
-            AttemptResult::Overtaken => LATE.to_owned(),
+            AttemptResult::Overtaken => MUCH_SLOWER.to_owned(),
             AttemptResult::LeaderChanged(_) => LEADER_CHANGED.to_owned(),
         };
         self.last_error = Some(error);
@@ -122,32 +130,35 @@ impl Failures {
         // A node's own refusal is more precise than the balancer's error. But a refusal that says
         // `not_applied` must not reach the client if the write is in doubt.
         if let Some(refused) = self.last_refusal
-            && (refused.outcome == Outcome::Unknown || outcome == Outcome::NotApplied)
+            && (refused.outcome == Outcome::Unknown || !state.is_in_doubt())
         {
             return refused.response;
         }
 
+        // If the cluster is the problem, the error tells the operator how to mend that.
+        let is_cluster_unconfirmed = self.is_cluster_confirmed == Some(false);
         let error = if self.is_cluster_replaced {
             REPLACED
-        } else if self.is_cluster_confirmed == Some(false) {
+        } else if is_cluster_unconfirmed {
             UNCONFIRMED
         } else {
             self.last_error.as_deref().unwrap_or("no node gave an answer")
         };
-        let (code, more) = match limit {
-            AttemptLimit::Policy => (Code::NoNodeReachable, ""),
+        let code = match limit {
             // The time went by on nodes that could not be reached, which is the real cause.
             AttemptLimit::Deadline if self.was_unreachable && !self.was_sent => {
-                (Code::NoNodeReachable, "")
+                Code::NoNodeReachable
             }
-            AttemptLimit::Deadline => (Code::DeadlinePassed, ""),
-            AttemptLimit::Budget => (
-                Code::NoNodeReachable,
-                "; not retried, because too many requests have failed recently",
-            ),
+            AttemptLimit::Deadline => Code::DeadlinePassed,
+            AttemptLimit::Policy | AttemptLimit::Budget => Code::NoNodeReachable,
+        };
+        let remark = if limit == AttemptLimit::Budget {
+            "; not retried, because too many requests have failed recently"
+        } else {
+            ""
         };
         let tries = if self.count == 1 { "try" } else { "tries" };
-        let detail = format!("no node has answered in {} {tries}: {error}{more}", self.count);
+        let detail = format!("no node has answered in {} {tries}: {error}{remark}", self.count);
         let problem = Problem::new(code, detail).with_outcome(outcome);
         let problem = if request.is_idempotent() { problem } else { problem.non_idempotent() };
         problem.response().map(ReplyBody::from)

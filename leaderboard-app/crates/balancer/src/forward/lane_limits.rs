@@ -61,7 +61,7 @@ pub(crate) struct LaneLimits {
     requests: AtomicUsize,
     viewers: Arc<Semaphore>,
     pub(crate) viewers_max: usize,
-    /// With more requests and viewers than this, a request can wait only in the place of another.
+    /// With more requests and viewers than this, a request may wait only if it evicts another.
     pub(crate) requests_max: usize,
 }
 
@@ -138,28 +138,28 @@ impl LaneLimits {
         let first_count =
             if is_heavy && self.is_contended(lane) { count * CONTENDED_FACTOR } else { count };
         let has_long_body = lane == Lane::Write && is_heavy;
-        let until = || queue::wait_end(arrived, deadline);
-        let mut permit = if let Some(permit) = first_queue.try_acquire(first_count) {
+        let wait_end = || queue::wait_end(arrived, deadline);
+        let mut first_permit = if let Some(permit) = first_queue.try_acquire(first_count) {
             permit
         } else {
             let may_wait = self.make_room_to_wait(first_queue, first_count, has_long_body);
             if !may_wait {
                 return None;
             }
-            first_queue.acquire(first_count, Priority::New, until()).await?
+            first_queue.acquire(first_count, Priority::New, wait_end()).await?
         };
         if !is_heavy {
-            return Some(LanePermit { _in_lane: permit, _among_heavy: None });
+            return Some(LanePermit { _in_lane: first_permit, _among_heavy: None });
         }
 
-        // The heavy request goes before all new requests. Behind a crowd of light requests, it
-        // would wait long, and keep its permits of the heavy part from other heavy requests.
-        let in_lane = all.acquire(count, Priority::Begun, until()).await?;
+        // With `Priority::Begun`, the heavy request goes before all new requests. Otherwise it
+        // could wait long behind light requests, while its permits of the heavy part lie unused.
+        let in_lane = all.acquire(count, Priority::Begun, wait_end()).await?;
         // If no light requests wait any more, give back the extra permits of `CONTENDED_FACTOR`.
         if !self.is_contended(lane) {
-            permit.shrink_to(count);
+            first_permit.shrink_to(count);
         }
-        Some(LanePermit { _in_lane: in_lane, _among_heavy: Some(permit) })
+        Some(LanePermit { _in_lane: in_lane, _among_heavy: Some(first_permit) })
     }
 
     /// Whether writes or ordinary reads have long been waiting for permits.
@@ -178,16 +178,17 @@ impl LaneLimits {
 
     /// Returns whether a request for `count` permits may wait in `queue`.
     ///
-    /// Waiting requests hold connections, and memory for their bodies. If either is scarce, this
-    /// evicts the oldest overdue requests, which are the least likely to be served. If none can be
-    /// evicted, only a lack of connections keeps the new request out.
+    /// Waiting requests hold connections, and memory for their bodies. If either is scarce and the
+    /// queue does not drain, this evicts the oldest requests, which are the least likely to be
+    /// served. The new request is kept out only if connections are scarce and none was evicted.
     fn make_room_to_wait(&self, queue: &Queue, count: usize, has_long_body: bool) -> bool {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;
-        // A queue evicts only while it is a standing queue, one that does not drain. A simulation
-        // forces that state under this same name, so the same runs take both rare branches.
-        let lacks_memory =
-            (has_long_body && self.bodies.is_nearly_full()) || sim::buggify("a queue stands", 1);
+        // A simulation may pretend that memory is scarce. The name is that of the switch which lets
+        // `Queue` evict, so the same runs of the simulation turn on both.
+        let one_in = 1;
+        let lacks_memory = (has_long_body && self.bodies.is_nearly_full())
+            || sim::buggify("a queue stands", one_in);
         if !lacks_connections && !lacks_memory {
             return true;
         }
@@ -197,7 +198,7 @@ impl LaneLimits {
 
     fn busy_connections(&self) -> usize {
         let viewers = self.viewers_max - self.viewers.available_permits();
-        // A viewer that still waits in the lane for streams is also counted in `requests`.
+        // A viewer that still waits in the lane for streams is in `requests` too. Count it once.
         let joining = self.lanes[Lane::Stream as usize].waiting();
         self.requests.load(Ordering::Relaxed) + viewers.saturating_sub(joining)
     }

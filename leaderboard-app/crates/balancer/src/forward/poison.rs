@@ -42,12 +42,12 @@ impl StalledNodes {
         others >= stalls_max(nodes) && !node.is_down()
     }
 
-    /// Waits until the pin to `node` ends. Of the nodes that have had the request, no more may be
-    /// down than the cluster tolerates, and that must last for `try_timeout`, the normal time of
-    /// one attempt.
+    /// Waits until the pin to `node` ends. This counts the nodes that have had the request and are
+    /// down. The pin ends once the cluster has been able to tolerate that count for `try_timeout`,
+    /// the normal time of one attempt.
     ///
-    /// If the request has caused the stalls, `node` is the last to recover. The `try_timeout` gives
-    /// `node` the time to recover too, and to answer.
+    /// If the request has caused the stalls, `node` is the last to recover. Waiting for
+    /// `try_timeout` gives `node` the time to recover too, and to answer.
     pub(crate) async fn wait_unpinned(
         &self,
         node: &Arc<Node>,

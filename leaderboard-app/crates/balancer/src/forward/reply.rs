@@ -49,8 +49,8 @@ impl ReplyBody {
             Content::Full(_) => usize::MAX,
             Content::Streamed(_) => RELAYED_BYTES_MAX,
         };
-        // The budget may cut off a client with an error. It wraps this whole body, so that
-        // `poll_frame` below does not see that error and record it for the node.
+        // The budget may cut off a client with an error, which is not the node's fault. So the
+        // budget wraps `self` and not just the content: `poll_frame` then never sees that error.
         budget.hold(Content::new(self), buffered_max, kind).into()
     }
 
@@ -62,13 +62,13 @@ impl ReplyBody {
     /// Makes a streamed body end when `end` resolves, or when its node stops answering or goes out
     /// of use. Otherwise the client would not notice for a long time that no more data comes.
     pub(crate) fn take_until(self, end: impl Future<Output = ()> + Send + 'static) -> Self {
-        let silence = self.attempt.as_ref().map(Attempt::wait_node_gone);
+        let node_gone = self.attempt.as_ref().map(Attempt::wait_node_gone);
         let end = async move {
-            match silence {
+            match node_gone {
                 None => end.await,
-                Some(silence) => tokio::select! {
+                Some(node_gone) => tokio::select! {
                     () = end => {}
-                    () = silence => {}
+                    () = node_gone => {}
                 },
             }
         };
@@ -104,9 +104,8 @@ impl Body for ReplyBody {
         }
         let polled = Pin::new(&mut body.content).poll_frame(cx);
         if let (Poll::Ready(Some(Err(error))), Some(attempt)) = (&polled, &body.attempt) {
-            // It is too late to try another node, because the client has a part of the answer. The
-            // cause may be a client that reads too slowly. So this is recorded as a server error,
-            // which alone does not eject the node.
+            // The stream from the node has broken, perhaps because the client reads too slowly. So
+            // this counts only as a server error, which alone does not take the node out of use.
             attempt.record_server_error(&error_chain(&**error));
         }
         polled

@@ -15,7 +15,7 @@
 //! | 503 `not_applied`, as in an election  | no               | next node              | no      |
 //! | the leader sheds a write (overload)   | no               | give up                |         |
 //! | another refusal that allows a retry   | as it reports    | next node              | yes     |
-//! | the balancer's own index has expired  | no               | same node, later index | no      |
+//! | an expired index (see "Late copies")  | no               | same node, later index | no      |
 //! | any other answer                      | it has decided   | give it to the client  |         |
 //!
 //! A *charged* retry takes from the [retry budget](crate::forward::budget), which limits the load
@@ -71,8 +71,8 @@ pub(crate) enum AttemptEnd {
     /// The balancer has stopped waiting for a connection to this node, and has sent nothing.
     Withdrawn,
     /// The request needs a separate connection, in place of the multiplexed one that requests
-    /// share. Either that connection was full or closed, and nothing was sent. Or the request
-    /// `was_sent`, and the node could not answer there, for example because the answer is too long.
+    /// share. If the request `was_sent`, the node could not answer on the multiplexed connection,
+    /// for example because the answer is too long. Otherwise that connection was full or closed.
     Diverted { was_sent: bool },
     /// The node has sent 421, although it belongs to the cluster that the balancer serves. The
     /// balancer has settled on that cluster only after it sent the request, as happens at the end
@@ -126,7 +126,7 @@ pub(crate) enum RetryStep {
     /// Try the same node again on a separate connection, and then go on with the round.
     Resend,
     /// Renew the index, and restart the round at the same node.
-    SameNode,
+    Renew,
     /// Restart the round at the new leader.
     FollowLeader,
 }
@@ -174,8 +174,8 @@ impl RetryState {
         let is_temporary = match event {
             AttemptEnd::Refused(_, Cause::Unavailable | Cause::Transient)
             | AttemptEnd::Withdrawn => true,
-            // The next attempt names the right cluster. But a write in doubt may have to keep the
-            // cluster that it has named, and then another round would not help.
+            // The next attempt names the right cluster, unless the write is in doubt. Such a write
+            // may have to keep naming the cluster of its earlier copies, which knows its key.
             AttemptEnd::OutdatedCluster => !self.is_in_doubt,
             _ => false,
         };
@@ -184,7 +184,8 @@ impl RetryState {
         }
 
         let step = match event {
-            // An operator's request has no idempotency key, so a second copy could count too.
+            // An `Operation` is an operator's change. It has no idempotency key, so a second copy
+            // could count too.
             _ if self.is_in_doubt && self.kind == RequestKind::Operation => RetryStep::GiveUp,
             // Refusing tells the client that nothing has counted. So a write in doubt is not
             // refused, and goes to the next node below.
@@ -217,7 +218,7 @@ impl RetryState {
             // The balancer renews only an index that it has chosen itself.
             AttemptEnd::KeyExpired if self.takes_latest_index() && self.renewals < RENEWALS_MAX => {
                 self.renewals += 1;
-                RetryStep::SameNode
+                RetryStep::Renew
             }
             // This refusal holds for one copy only, and an earlier copy may still count. Giving up
             // tells the client that the outcome is `unknown`.

@@ -11,7 +11,8 @@
 //! even at a stalled node: it has left so many stalled nodes that it may be the cause.
 //!
 //! A *mux* is the multiplexed connection that most requests to a node share. A *stranger* is a
-//! server at a node's address whose answer is not in the format of this service.
+//! server at a node's address whose answer is not in the format of this service. The results `Broken`
+//! and `Abandoned` both mean that no answer came, but only `Broken` counts against the node.
 
 use std::fmt::NumBuffer;
 use std::future::pending;
@@ -38,11 +39,15 @@ use super::failures::{Failures, SILENT};
 use super::poison::StalledNodes;
 use crate::lane::Lane;
 use crate::nodes::cluster::{ClusterClaim, FOREIGN};
-use crate::nodes::health::{LATE, Observation};
+use crate::nodes::health::{LATE as MUCH_SLOWER, Observation};
 use crate::nodes::mux::MuxConnection;
-use crate::nodes::node::Node;
+use crate::nodes::node::{Attempt, Node};
 use crate::nodes::pool::{Connection, SendError};
 use crate::request::ClientRequest;
+
+/// The round trips that an attempt gets for the network. On a new mux, TCP's slow start needs
+/// several of them for all the requests that have waited for the mux.
+const TRANSIT_ROUND_TRIPS: u32 = 4;
 
 /// How often a slow write checks that its node still leads.
 const LEADER_CHECK_PAUSE: Duration = Duration::from_millis(250);
@@ -67,12 +72,19 @@ impl Forwarder {
         let attempt = node.start_attempt();
         let waiting = node.track_pending(lane);
         let channel = self.connect(node, request, lane, failures).await;
-        let led_by = self.nodes.last_leader();
+        let leader_before = self.nodes.last_leader();
         let time_left = request.time_left();
         let result = match channel {
             Ok(channel) => {
-                self.send_and_wait(node, channel, request, time_left, led_by, &failures.stalled)
-                    .await
+                self.send_and_wait(
+                    node,
+                    channel,
+                    request,
+                    time_left,
+                    leader_before,
+                    &failures.stalled,
+                )
+                .await
             }
             Err(unsent) => unsent,
         };
@@ -87,16 +99,19 @@ impl Forwarder {
         match &result {
             AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => blame_node(error),
             AttemptResult::Stalled => blame_node(SILENT),
-            AttemptResult::Overtaken => attempt.record_failure(LATE),
-            // These are no evidence against the node. Probes judge it.
+            // An overtaken node still answers probes, so the cluster that it has reported stays.
+            AttemptResult::Overtaken => attempt.record_failure(MUCH_SLOWER),
+            // The request has got no suitable connection, or has stopped waiting for a reason that
+            // need not be the node's fault. Only probes judge the node then.
             AttemptResult::NoPermit
             | AttemptResult::Withdrawn(_)
             | AttemptResult::Diverted { .. }
             | AttemptResult::Abandoned(_)
             | AttemptResult::Unpinned => {}
             AttemptResult::LeaderChanged(successor) => {
-                self.nodes.record_leader_change(&successor.leader, led_by);
+                self.nodes.record_leader_change(&successor.leader, leader_before);
             }
+            // The node has refused the request's cluster, and `claim` is the node's own cluster.
             AttemptResult::Misdirected(claim) => {
                 self.nodes.record_reported_cluster(node, claim.clone());
                 if self.nodes.is_in_other_cluster(node) {
@@ -104,18 +119,7 @@ impl Forwarder {
                 }
             }
             AttemptResult::Answered(_) | AttemptResult::Refused(_) => {
-                match result.node_fault_status() {
-                    // The node had enough time, but the request may be too slow for any node. The
-                    // timeout counts against this node only if another node answers.
-                    Some(StatusCode::GATEWAY_TIMEOUT) if time_left >= self.try_timeout => {
-                        failures.late.push(attempt.to_timed_out());
-                    }
-                    // A timeout within a shorter time limit says nothing against the node.
-                    Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
-                    Some(status) => {
-                        attempt.record_server_error(&format!("answered requests with {status}"));
-                    }
-                }
+                self.judge_answer(&result, &attempt, time_left, failures);
             }
         }
 
@@ -128,17 +132,40 @@ impl Forwarder {
         }
     }
 
+    /// Records whether the status of an answer or refusal shows a fault of the node. `time_left` is
+    /// what the request had when it was sent.
+    fn judge_answer(
+        &self,
+        answered: &AttemptResult,
+        attempt: &Attempt,
+        time_left: Duration,
+        failures: &mut Failures,
+    ) {
+        match answered.node_fault_status() {
+            // The node had enough time, but the request may be too slow for any node. The timeout
+            // counts against this node only if another node answers.
+            Some(StatusCode::GATEWAY_TIMEOUT) if time_left >= self.try_timeout => {
+                failures.timed_out.push(attempt.to_timed_out());
+            }
+            // The node had too little time, or the status shows no fault at all.
+            Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
+            Some(status) => {
+                attempt.record_server_error(&format!("answered requests with {status}"));
+            }
+        }
+    }
+
     /// Sends the request, and waits for the answer or for a reason to leave the node.
     ///
-    /// `led_by` is the id of the leader at the time of sending. `stalled` has the nodes that have
-    /// stalled during earlier attempts of this request.
+    /// `leader_before` is the id of the leader at the time of sending. `stalled` has the nodes that
+    /// have stalled during earlier attempts of this request.
     async fn send_and_wait(
         &self,
         node: &Arc<Node>,
         channel: Channel,
         request: &ClientRequest,
         time_left: Duration,
-        led_by: u64,
+        leader_before: u64,
         stalled: &StalledNodes,
     ) -> AttemptResult {
         // An upload stays with its node like a pinned request, because one file could otherwise
@@ -147,14 +174,16 @@ impl Forwarder {
         // A request that is safe to repeat may go to a new leader. That holds even for a pinned
         // request, if its node shows that it has not stalled.
         let may_resend = request.is_idempotent() && !request.is_upload();
-        // Only a request that is not pinned may also leave a node for being slow.
-        let may_leave = may_resend && !must_stay;
+        let may_leave_slow_node = may_resend && !must_stay;
         // A write at the leader gets all its time, unless the operator has set the try timeout. Any
         // other node would only put a second copy at the end of the same log.
         let awaits_leader =
             !self.is_try_timeout_exact && request.is_write() && self.acts_as_leader(node, request);
-        let limit =
-            if may_leave && !awaits_leader { time_left.min(self.try_timeout) } else { time_left };
+        let limit = if may_leave_slow_node && !awaits_leader {
+            time_left.min(self.try_timeout)
+        } else {
+            time_left
+        };
 
         // A process that hangs still accepts connections. Only its silence reveals it, and a probe
         // notices that sooner than this request would. These two futures see only what happens
@@ -173,7 +202,9 @@ impl Forwarder {
         // The attempt is slow. Have the nodes compared soon, which may show this one as overtaken.
         self.outliers.hurry();
         let slow = async {
-            let successor = self.failover.wait_for_new_leader(node, led_by, !must_stay);
+            let may_leave_stalled = !must_stay;
+            let successor =
+                self.failover.wait_for_new_leader(node, leader_before, may_leave_stalled);
             // Without room in the retry budget, no retry would follow. The request then stays,
             // because a late answer is better than none.
             let overtaken_with_budget = async {
@@ -185,10 +216,11 @@ impl Forwarder {
                 biased;
                 result = sending => result,
                 successor = successor, if may_resend => AttemptResult::LeaderChanged(successor),
-                () = stall, if !must_stay => AttemptResult::Stalled,
-                true = overtaken_with_budget, if may_leave => AttemptResult::Overtaken,
+                () = stall, if may_leave_stalled => AttemptResult::Stalled,
+                true = overtaken_with_budget, if may_leave_slow_node => AttemptResult::Overtaken,
                 () = unpinned, if may_resend && must_stay => AttemptResult::Unpinned,
-                lost = self.wait_leader_lost(node, request, mux), if may_leave && awaits_leader => lost,
+                lost = self.wait_leader_lost(node, request, mux),
+                    if may_leave_slow_node && awaits_leader => lost,
                 late = self.wait_timed_out(node, request, limit, time_left) => late,
             }
         };
@@ -218,13 +250,12 @@ impl Forwarder {
     }
 
     /// The extra time that an attempt gets for the network, unless the operator has set the try
-    /// timeout. On a new mux, TCP's slow start needs several round trips for all the requests that
-    /// have waited for it.
+    /// timeout.
     fn transit_time(&self, node: &Node) -> Duration {
         if self.is_try_timeout_exact {
             Duration::ZERO
         } else {
-            4 * node.lock_round_trips().latest()
+            TRANSIT_ROUND_TRIPS * node.lock_round_trips().latest()
         }
     }
 
@@ -259,8 +290,8 @@ impl Forwarder {
                 // then the link has no room for a ping either.
                 sleep(self.try_timeout / 2).await;
                 let overdue = async {
-                    // With the default try timeout, this is more than two seconds. A node that
-                    // stalls for two seconds is meant to keep its writes.
+                    // A node that stalls for two seconds is meant to keep its writes. Three
+                    // quarters of the default try timeout are a little more than that.
                     sleep(self.try_timeout / 4 * 3).await;
                     sleep(self.transit_time(node)).await;
                 };
@@ -293,7 +324,8 @@ async fn send(
             Box::pin(send_separately(node, connection, request, limit)).await
         }
     };
-    if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
+    let one_in = 8;
+    if request.is_write() && sim::buggify("the answer to a write is lost", one_in) {
         return AttemptResult::Broken("the connection has closed".to_owned());
     }
     // The address leads to another balancer, which could pass the request to no node.
@@ -320,15 +352,14 @@ async fn send_multiplexed(
     };
     match node_answer::check(&mut answer, method).await {
         Ok(()) => classify_response(answer, request).await,
-        // A node answers with a bare 421 if the mux cannot carry the request or its answer. That
-        // 421 has no headers, so it looks like a stranger's. The 421 for a wrong cluster names its
-        // node.
+        // This is no stranger, although the answer lacks a node's headers. A node sends such a bare
+        // 421 if the mux cannot carry the request or its answer.
         Err(Stranger { status: StatusCode::MISDIRECTED_REQUEST }) => {
             AttemptResult::Diverted { was_sent: true }
         }
         Err(stranger) => {
             node.mux().invalidate();
-            on_foreign_answer(node, stranger)
+            on_answer_of_stranger(node, stranger)
         }
     }
 }
@@ -342,18 +373,19 @@ async fn send_separately(
     match connection.send(upstream_request(request, limit)).await {
         Ok(answer) => classify_response(answer, request).await,
         Err(SendError::Unsent(error)) => AttemptResult::Unreachable(error.to_string()),
-        Err(SendError::Foreign(stranger)) => on_foreign_answer(node, stranger),
+        Err(SendError::Foreign(stranger)) => on_answer_of_stranger(node, stranger),
         Err(error) => AttemptResult::Broken(error.to_string()),
     }
 }
 
 /// The result for a stranger's answer. The stranger may be a proxy in front of the node, so the
 /// request may have reached the node.
-fn on_foreign_answer(node: &Node, stranger: Stranger) -> AttemptResult {
+fn on_answer_of_stranger(node: &Node, stranger: Stranger) -> AttemptResult {
     if !stranger.status.is_client_error() {
         return AttemptResult::Broken(stranger.to_string());
     }
-    // A proxy in front of a healthy node may refuse just this request. Let a probe judge the node.
+    // With a 4xx status, a proxy in front of a healthy node may have refused just this request. So
+    // the attempt does not count against the node, and a probe judges the node.
     node.hurry_probe();
     AttemptResult::Abandoned(stranger.to_string())
 }

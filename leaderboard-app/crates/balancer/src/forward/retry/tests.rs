@@ -100,7 +100,7 @@ fn other_refusal_is_charged_and_its_outcome_believed() {
 
 #[test]
 fn expired_index_is_renewed_only_by_its_owner_and_without_doubt() {
-    assert_eq!(after(WRITE, &[KeyExpired; 8]), (SameNode, false));
+    assert_eq!(after(WRITE, &[KeyExpired; 8]), (Renew, false));
     assert_eq!(after(WRITE, &[KeyExpired; 9]), (HandOn, false));
     assert_eq!(after(WRITE_WITH_OWN_INDEX, &[KeyExpired]), (HandOn, false));
     assert_eq!(after(WRITE, &[NoAnswer, KeyExpired]), (HandOnWithoutRenewal, true));
