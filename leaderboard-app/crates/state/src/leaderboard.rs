@@ -7,7 +7,8 @@
 //! A *board* has a ranking of all time, and a ranking for each of its *seasons*, such as a day or a
 //! week. A *rollover* ends the seasons whose time is over, and begins the next ones. An ended
 //! season can be *sealed*, which makes its ranks final. To *erase* a person is to remove a player
-//! from all boards.
+//! from all boards. A player's *name* is the id by which clients know the player. A *display name*
+//! may be shown in its place.
 //!
 //! Each command is written in a *version of commands*, and keeps the meaning of that version. The
 //! cluster has a version too, which an entry in the log raises. Some parts of the state exist only
@@ -60,6 +61,9 @@ mod staff;
 /// The most boards that one entry rolls over. So many take a few milliseconds.
 const ROLLOVER_BOARDS_MAX: usize = 200;
 
+/// A simulation may lower [`ROLLOVER_BOARDS_MAX`] down to this.
+const SIMULATED_ROLLOVER_BOARDS_MIN: usize = 1;
+
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]
 pub struct Leaderboard {
@@ -78,11 +82,13 @@ pub struct Leaderboard {
     pub(crate) hidden: HiddenPlayers,
     /// The version of commands that the cluster writes. It only rises.
     version: Version,
-    /// The entry that raised the version to 6 or beyond; 0 if the state was still the initial one.
+    /// The entry that first raised the version above `Version::BASE`, to 6 or more. It is 0 before
+    /// that entry, and in a new cluster, where that entry finds the initial state.
     raised_at: LogIndex,
     /// The last entry that may have erased a person. Before version 9 it keeps its default.
     pub(crate) erasure_mark: ErasureMark,
-    /// When staff last changed each player, for conditional commands. Empty except in version 10.
+    /// When staff (moderators and administrators) last changed each player. Conditional commands
+    /// read this. It is empty except in version 10.
     pub(crate) revisions: Revisions,
     /// The successor of `revisions`. Empty before version 11.
     pub(crate) staff_changes: StaffChanges,
@@ -123,19 +129,19 @@ impl Leaderboard {
     pub fn with_limits(limits: Limits) -> Self {
         let boards = Boards::from_iter([BoardState::default_board()]);
         let keys = IdempotencyTable::with_limits(limits);
+        let raised_at = LogIndex(0);
         Self::from_parts(
             Names::default(),
             boards,
             keys,
             BoardTime::default(),
             Bans::default(),
-            (Version::BASE, LogIndex(0)),
+            (Version::BASE, raised_at),
         )
     }
 
-    /// The same state in the newest version of commands, as a new cluster has it after its first
-    /// entry. Use this for a state that runs without a node, because it is the node that raises the
-    /// version.
+    /// The same state in the newest version of commands. In a cluster, a node raises the version
+    /// with the first entry. Use this for a state that runs without a node.
     #[must_use]
     pub fn in_newest_version(mut self) -> Self {
         let raise = Command::from(Action::RaiseVersion).encode(Version::NEWEST);
@@ -213,7 +219,7 @@ impl Leaderboard {
         self.boards.values().map(|board| board.view(&self.names))
     }
 
-    /// The boards whose names begin with `prefix` and come `after` this one, in order.
+    /// The boards whose names begin with `prefix` and sort after the name `after`, in order.
     pub fn boards_with_prefix<'a>(
         &'a self,
         prefix: &'a str,
@@ -242,8 +248,8 @@ impl Leaderboard {
     pub fn digest(&self) -> Digest {
         let mut digest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
         digest = digest.and(self.hidden.digest()).and(self.names.display_digest());
-        // From version 6 on, the state also has its version and the watermarks, which tell up to
-        // which entry idempotency keys have been dropped.
+        // From version 6 on, the digest also covers the version and the *watermarks*, which tell up
+        // to which entry idempotency keys have been dropped.
         if self.version.has_watermarks() {
             let mut bytes = vec![b'v', self.version.get()];
             bytes.extend(self.raised_at.0.to_le_bytes());
@@ -286,11 +292,16 @@ impl Leaderboard {
     /// The action that the leader should propose because time has passed: a rollover, or an update
     /// of the boards' time. `now` is the clock of the cluster.
     pub fn due_action(&self, now: Timestamp) -> Option<Action<'_>> {
-        match self.time.due_time_command(now, self.latest, self.next_rollover())? {
+        let action = self.time.due_time_command(now, self.latest, self.next_rollover())?;
+        match action {
             // At midnight all boards may be due. Other writes wait while an entry is applied, so
             // each entry rolls over only some of the boards.
             Action::RollOver if self.version.rolls_over_in_parts() => {
-                let boards_max = sim::knob("boards in a part of midnight", ROLLOVER_BOARDS_MAX, 1);
+                let boards_max = sim::knob(
+                    "boards in a part of midnight",
+                    ROLLOVER_BOARDS_MAX,
+                    SIMULATED_ROLLOVER_BOARDS_MIN,
+                );
                 let due = self.boards.due_by(now).take(boards_max);
                 Some(Action::RollOverBoards { boards: due.map(|it| it.id.as_str()).collect() })
             }
@@ -317,8 +328,8 @@ impl Leaderboard {
         self.last_erasure
     }
 
-    /// The last refused request, retry or late copy, since this node restored a snapshot. Such an
-    /// entry may put an erased person's name into the log, although the state does not get it back.
+    /// The last entry with a refused or repeated request, since this node restored a snapshot. Such
+    /// an entry leaves the state as it is, but may put an erased person's name into the log.
     pub const fn last_without_effect(&self) -> LogIndex {
         self.last_without_effect
     }

@@ -73,7 +73,8 @@ impl Leaderboard {
             Action::ChangeSeason { season, action: SeasonAction::Seal, .. } => Some(season),
             _ => None,
         };
-        // An action that names a board can seal only there. Any other may seal on many boards.
+        // An action that names a board can seal only there. Any other may seal on many boards. The
+        // two cases have different types, so they are chained, and one of them is empty.
         let (named_board, sealed_boards) = match action.board() {
             Some(board) => (self.boards.get(board), None),
             None => (None, Some(self.boards.sealed_by(index))),

@@ -6,15 +6,16 @@
 //! player since the read. The player's own submissions do not refuse it, unless it corrects a row
 //! that no longer has the score that was read.** A *row* is a player's score in one ranking.
 //!
-//! | tag | in the command | holds if |
+//! | tag | its `Condition` | holds if |
 //! |---|---|---|
 //! | of a player | `Unchanged` | staff has not changed the player, nor the named board's rows |
-//! | of a row | `OneOf`, `expected` | the row has the same score, metadata and place among ties |
+//! | of a row | `OneOf` | the row has the same score, metadata and place among ties |
 //! | of a seal | `Facts` | the first ranks, their bans, and the first hidden rows are the same |
 //! | of a board | `OneOf` | the whole board is the same |
 //!
 //! A player's tag is a log index, and the other tags are digests. A *seal* makes the ranks of a
-//! season final.
+//! season final. A *correction* takes a false score out of several rows. Each of those rows can
+//! carry its own tag, as `expected`.
 //!
 //! Stored logs have these conditions, so what they decide in version 11 of commands must never
 //! change. A cluster at an earlier version decides by the module `v10`.
@@ -73,6 +74,7 @@ impl Leaderboard {
                 }
                 _ => false,
             },
+            // `Exists` is `If-Match: *`, which any digest matches.
             Condition::Exists | Condition::OneOf(_) => self.digest_condition_holds(command, by),
         };
         if !holds {
@@ -90,10 +92,12 @@ impl Leaderboard {
     /// the player, nor the board and the seasons that the action names.
     fn player_tag_holds(&self, action: &Action<'_>, seen: LogIndex, now: Timestamp) -> bool {
         let is_unchanged = |subject| self.staff_changes.is_unchanged_since(subject, seen);
+        // A player's tag cannot hold for an action that names no player.
         let Some(player) = action.player() else { return false };
         if !is_unchanged(Subject::Player(player)) {
             return false;
         }
+        // For an action on all boards, only the player counts.
         let Some(board) = action.board() else { return true };
         let is_same_season = |name| {
             // If the ranking does not exist, the action is refused for that when it is executed.
@@ -212,9 +216,10 @@ fn named_rankings<'a>(action: &Action<'a>) -> Vec<&'a str> {
 /// Whether `name` will still mean `ranking` when the action runs. Before the action, the entry ends
 /// any season whose time is over. An alias such as `week` then means the next season.
 fn keeps_meaning(name: &str, ranking: RankingOf<'_>, now: Timestamp) -> bool {
+    // The ranking of all time never ends.
     let Some(season) = ranking.season else { return true };
-    let is_own_name = season.name() == name;
-    is_own_name || season.until().is_none_or(|end| end > now)
+    let is_alias = season.name() != name;
+    !is_alias || season.until().is_none_or(|end| end > now)
 }
 
 #[cfg(test)]

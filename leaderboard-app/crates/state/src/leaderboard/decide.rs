@@ -27,6 +27,7 @@ use crate::log::codec::Logged;
 use crate::log::command::{Action, Command, Presence};
 use crate::log::response::{Outcomes, Response};
 use crate::outcome::{Refusal, to_stored};
+use crate::rules::RulesChange;
 
 impl Leaderboard {
     /// Applies the command in the entry at `position`, with the leader's `timestamp`.
@@ -45,8 +46,8 @@ impl Leaderboard {
         };
 
         let mut response = if let Some(response) = self.recall(&logged, position) {
-            // More copies may be under way. The table notes this use of the key, so that it can
-            // refuse them even after it has dropped the key.
+            // More copies may be under way. The table of keys notes this use of the key, so that it
+            // can refuse those copies even after it has dropped the key.
             self.keys.note_reuse(logged.command.key.unwrap_or_default(), position.index);
             // The copy changes nothing, but it has put the removed player's name into this node's
             // log again. `last_removal` tells the node that its disk has such a name.
@@ -83,16 +84,17 @@ impl Leaderboard {
     /// The response that a copy of this command has got, if its idempotency key is still known.
     #[must_use]
     pub fn recorded_response(&self, command: &[u8]) -> Option<Response> {
-        // A replay has the position of the original entry. `recall` uses the position below only
-        // for its own refusals, which are not returned.
         let logged = Logged::decode(command).ok()?;
-        let response = self.recall(&logged, LogPosition::default())?;
+        // Only a replay is returned, and a replay has the position of the original entry.
+        let unused_position = LogPosition::default();
+        let response = self.recall(&logged, unused_position)?;
         if response.replayed { Some(response) } else { None }
     }
 
     /// The response that the idempotency key dictates: a replay, or a refusal because the key
     /// belongs to another request or may have expired. `None` if the request is new, or has no key.
     fn recall(&self, logged: &Logged<'_>, position: LogPosition) -> Option<Response> {
+        // `asked` has the key, and tells this request from another request with the same key.
         let asked = logged.asked()?;
         let action = &logged.command.action;
         let replay =
@@ -109,6 +111,7 @@ impl Leaderboard {
         // Any other request has an ordinary record under its key, with its first or only outcome.
         let first = match self.keys.look_up(asked) {
             Known::No => return self.refuse_if_expired(&logged.command, position),
+            // Another request has used this key.
             Known::ForAnother => return Some(Response::refusal(position, Refusal::KeyReused)),
             Known::Decided(first) => first,
         };
@@ -144,8 +147,9 @@ impl Leaderboard {
             return None;
         }
         let since = command.since?;
-        // If this log had not reached the index, it comes from another cluster, and proves nothing.
-        if self.keys.may_have_dropped(since) || since.index >= position.index {
+        // An index that this log had not reached comes from another cluster, and proves nothing.
+        let is_from_other_cluster = since.index >= position.index;
+        if self.keys.may_have_dropped(since) || is_from_other_cluster {
             return Some(Response::refusal(position, Refusal::KeyExpired));
         }
         None
@@ -159,8 +163,9 @@ impl Leaderboard {
         timestamp: Timestamp,
     ) -> Outcomes {
         let Logged { command, version, .. } = logged;
-        // The boards can have a time of their own, behind that of the log. A new time is set first,
-        // because it holds for this entry already. Only with `back` may the time go back.
+        // The boards have a time of their own, which may be behind that of the log. `SetTime` sets
+        // it before any check, because the new time holds for this entry already. The time goes
+        // back only if the command has `back`.
         if let Action::SetTime { now, back } = command.action {
             let now = if back { now } else { now.max(self.time.at_log_time(timestamp)) };
             self.time.set(now, timestamp);
@@ -190,11 +195,8 @@ impl Leaderboard {
     ///
     /// These checks need the whole state. They are no part of `execute`, because a restore calls
     /// that too, on a state that has only the restored board.
-    fn refusal(
-        &self,
-        Logged { command, omitted, .. }: &Logged<'_>,
-        by: ApplyContext,
-    ) -> Option<Refusal> {
+    fn refusal(&self, logged: &Logged<'_>, by: ApplyContext) -> Option<Refusal> {
+        let command = &logged.command;
         if let Err(refusal) = self.check_condition(command, by) {
             return Some(refusal);
         }
@@ -203,24 +205,9 @@ impl Leaderboard {
             Action::Vote { .. } | Action::Submit { .. } | Action::Restore { .. } => None,
             // Snapshots in the cluster's version could not hold the effect of so new an action.
             ref action if action.version_needed() > self.version => Some(Refusal::Unreadable),
+            // With `Presence::Absent`, the request may only create a board, and changes none.
             Action::SetBoard { board, presence, ref rules } if presence != Presence::Absent => {
-                let Some(board) = self.boards.get(board) else {
-                    // A board that does not exist yet has no scores or seasons to protect.
-                    return None;
-                };
-                let board = board.view(&self.names);
-                // Other `decimals` would give the stored scores another unit, so the request must
-                // agree to that. The cluster's version decides whether this rule holds, because a
-                // node that lags may write commands in an older version.
-                if self.version.has_overrides()
-                    && !command.overrides.reinterprets_scores
-                    && board.would_reinterpret_scores(rules)
-                {
-                    return Some(Refusal::BoardNotEmpty);
-                }
-                // A command of version 9 lists the rules that its request has omitted. Their
-                // defaults must not end or discard a season.
-                if omitted.would_harm(board, rules) { Some(Refusal::InvalidRules) } else { None }
+                self.refusal_of_rules(board, rules, logged)
             }
             // Only a moderator's request may replace a name that a moderator has locked.
             Action::SetDisplayName { player, .. }
@@ -235,7 +222,7 @@ impl Leaderboard {
                 Some(Refusal::NotHidden)
             }
             // A ban that has removed the scores does not follow a rename, so the player would
-            // escape it. Here too the cluster's version decides.
+            // escape it. The cluster's version decides whether this rule holds.
             Action::RenamePlayer { player, to }
                 if self.version.guards_bans_against_renames()
                     && player != to
@@ -245,6 +232,32 @@ impl Leaderboard {
             }
             _ => None,
         }
+    }
+
+    /// The reason to refuse these new rules for a board, if they would harm its scores or seasons.
+    fn refusal_of_rules(
+        &self,
+        board: &str,
+        rules: &RulesChange,
+        Logged { command, omitted, .. }: &Logged<'_>,
+    ) -> Option<Refusal> {
+        let Some(board) = self.boards.get(board) else {
+            // A board that does not exist yet has no scores or seasons to protect.
+            return None;
+        };
+        let board = board.view(&self.names);
+        // Other `decimals` would give the stored scores another unit, so the request must agree to
+        // that with an *override*. The cluster's version decides whether this rule holds, because a
+        // node that lags may write commands in an older version.
+        if self.version.has_overrides()
+            && !command.overrides.reinterprets_scores
+            && board.would_reinterpret_scores(rules)
+        {
+            return Some(Refusal::BoardNotEmpty);
+        }
+        // A command of version 9 lists the rules that its request has omitted. Their defaults must
+        // not end or discard a season.
+        if omitted.would_harm(board, rules) { Some(Refusal::InvalidRules) } else { None }
     }
 
     /// Records the outcomes of a new request under its idempotency key, if it has one.

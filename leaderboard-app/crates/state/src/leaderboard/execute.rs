@@ -9,8 +9,8 @@
 //!
 //! - `by` describes the entry that makes the change: its index, its time, and the cluster's version
 //!   of commands (`by.cluster`). `version` is the version in which the command was written.
-//! - Rows refer to a player by a *number* from the table `names`. The `collector` frees unused
-//!   names, so it is told when rows go.
+//! - A player's *name* is the id by which clients know the player. Rows refer to a name by its
+//!   *number* in the table `names`. The `collector` frees unused names, so it is told when rows go.
 //! - No open ranking may show a banned player. So `remove_banned` follows each change that may have
 //!   opened a season again.
 
@@ -85,7 +85,7 @@ impl Leaderboard {
                 self.change_season(board, season, action, by)
             }
             Action::SetScore { board, season, ref score, keeps_metadata } => {
-                self.set_score((board, season), score, keeps_metadata, by)
+                self.set_score(board, season, score, keeps_metadata, by)
             }
             Action::RemovePlayer { board, player } => {
                 self.remove_player(board, player, version, by)
@@ -109,10 +109,10 @@ impl Leaderboard {
             Action::HidePlayer { player, reason } => self.hide_player(player, Some(reason), by),
             Action::UnhidePlayer { player } => self.hide_player(player, None, by),
             Action::HideScores { board, season, player, reason } => {
-                self.hide_scores((board, season), player, Some(reason), by)
+                self.hide_scores(board, season, player, Some(reason), by)
             }
             Action::UnhideScores { board, season, player } => {
-                self.hide_scores((board, season), player, None, by)
+                self.hide_scores(board, season, player, None, by)
             }
             Action::SetDisplayName { player, name, locks } => {
                 Ok(self.name_player(player, name, locks, by))
@@ -126,6 +126,7 @@ impl Leaderboard {
             }
             Action::RenewZone { ref zone } => self.renew_zone(zone, version, by),
             Action::Compare { before } => self.compare(before, by),
+            // Drops old idempotency keys.
             Action::TrimKeys { through, count } => {
                 self.keys.trim(through, count);
                 Ok(Applied::Done)
@@ -184,9 +185,9 @@ impl Leaderboard {
     /// `None` for an unknown name. Each board is prepared as in `write_board`, so that `write`
     /// finds the seasons as they are at this entry. Returns how often `write` has returned true.
     ///
-    /// Before version 11, `write` also gets every other board that is due to roll over. So callers
-    /// must not skip this call for an unknown name. One node may still have a number for an unused
-    /// name that another node has freed, and both must roll over the same boards.
+    /// Before version 11, `write` also gets every other board that is due to roll over. All nodes
+    /// must roll over the same boards, but an unused name may have a number on only some nodes. So
+    /// callers must make this call even if the name has no number.
     pub(super) fn write_boards_of(
         &mut self,
         player: Option<u32>,
@@ -206,7 +207,8 @@ impl Leaderboard {
     fn vote(&mut self, board: &str, vote: &Submission<'_>, by: ApplyContext) -> Outcome {
         let outcome = self.write_board(board, by, |board, names, sanctions| {
             let by = sanctions.admit(vote.player, by)?;
-            board.submit(names, vote, None, by)
+            let no_season = None;
+            board.submit(names, vote, no_season, by)
         });
         outcome.map(|applied| match applied {
             // A vote that lowers the score counts like any other.
@@ -216,6 +218,7 @@ impl Leaderboard {
     }
 
     /// Submits scores to all open rankings. If `season` names a season, that season must be open.
+    /// If it is `ALL_TIME_ONLY`, the scores count in the ranking of all time alone.
     fn submit(
         &mut self,
         board: &str,
@@ -226,11 +229,12 @@ impl Leaderboard {
     ) -> Result<Vec<Outcome>, Refusal> {
         self.write_board(board, by, |board, names, sanctions| {
             if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
-                // These scores are old data, older than their import. So they get no time, and the
-                // open seasons are taken off the board meanwhile, so that they get no score.
+                // The scores are imported from the past, so they get no time. To keep them out of
+                // the open seasons, those seasons are taken off the board during the submission.
                 let by = ApplyContext { score_time: None, ..by };
                 let seasons = std::mem::take(&mut board.open);
-                let outcomes = Self::submit_each((board, names, sanctions), None, scores, by);
+                let no_season = None;
+                let outcomes = Self::submit_each(board, names, sanctions, no_season, scores, by);
                 board.open = seasons;
                 return Ok(outcomes);
             }
@@ -238,19 +242,21 @@ impl Leaderboard {
                 Some(name) => Some(board.find_open_season(name).ok_or(Refusal::SeasonNotOpen)?),
                 None => None,
             };
-            Ok(Self::submit_each((board, names, sanctions), season, scores, by))
+            Ok(Self::submit_each(board, names, sanctions, season, scores, by))
         })
     }
 
     /// Decides each score separately. `season` is the position of the requested season among the
     /// board's open seasons.
     fn submit_each(
-        (board, names, sanctions): (&mut BoardState, &mut Names, Sanctions<'_>),
+        board: &mut BoardState,
+        names: &mut Names,
+        sanctions: Sanctions<'_>,
         season: Option<usize>,
         scores: &[Submission<'_>],
         by: ApplyContext,
     ) -> Vec<Outcome> {
-        // A single score needs no lookup in advance.
+        // A single score needs no lookup in advance. If its player is banned, the loop refuses it.
         if let [score] = scores
             && let Ok(by) = sanctions.admit(score.player, by)
         {
@@ -281,7 +287,8 @@ impl Leaderboard {
         by: ApplyContext,
     ) -> Outcome {
         let outcome_if_exists = self.boards.change(name, &mut self.names, |board, names| {
-            if presence == Presence::Absent {
+            let must_be_new = presence == Presence::Absent;
+            if must_be_new {
                 return Err(Refusal::BoardExists);
             }
             let rows_before = board.row_count();
@@ -301,15 +308,16 @@ impl Leaderboard {
         }
 
         // The board does not exist yet.
-        if presence == Presence::Present {
+        let must_exist = presence == Presence::Present;
+        if must_exist {
             return Err(Refusal::UnknownBoard);
         }
         if self.boards.len() >= version.boards_max() {
             return Err(Refusal::TooManyBoards);
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
-        // A new board has a separate default for how many named seasons it keeps. But if the
-        // request gives `seasons_kept`, that number holds for the named seasons too.
+        // `Rules::of_new_board` adds a separate limit on how many named seasons are kept. If the
+        // request gives `seasons_kept`, that one number limits all seasons instead.
         let defaults = match rules.seasons_kept {
             Some(_) => Rules::default(),
             None => Rules::of_new_board(by.cluster),
@@ -362,7 +370,10 @@ impl Leaderboard {
             self.collector.on_rows_dropped(rows_before.saturating_sub(board.row_count()));
         };
         match boards {
-            None => self.boards.change_affected(None, Some(by.now), &mut self.names, roll_over),
+            None => {
+                let (no_player, due_by) = (None, Some(by.now));
+                self.boards.change_affected(no_player, due_by, &mut self.names, roll_over);
+            }
             Some(boards) => {
                 // A board may be gone since the leader has named it.
                 for board in boards {
@@ -375,20 +386,21 @@ impl Leaderboard {
 
     /// Gives the offsets of `zone` to all boards that have a time zone of that name.
     fn renew_zone(&mut self, zone: &Zone, version: Version, by: ApplyContext) -> Outcome {
-        let change = RulesChange { zone: Some(Some(zone.clone())), ..RulesChange::default() };
+        let new_zone = Some(zone.clone());
+        let change = RulesChange { zone: Some(new_zone), ..RulesChange::default() };
         self.move_seasons(by, |board, names| {
-            if board.rules.zone.as_ref().is_some_and(|own| own.name() == zone.name()) {
+            if board.rules.zone.as_ref().is_some_and(|current| current.name() == zone.name()) {
                 // Only the zone changes, and the other rules were valid before.
                 let _ = board.change_rules(names, &change, version, by);
             }
         })
     }
 
-    /// Records this node's digest, and checks its digest from the previous comparison against the
-    /// leader's, which is `before`.
-    fn compare(&mut self, before: Option<Mark>, by: ApplyContext) -> Outcome {
+    /// Records this node's digest. `leaders_previous` is the leader's digest at the previous
+    /// `Compare` entry, and is checked against the digest that this node recorded there.
+    fn compare(&mut self, leaders_previous: Option<Mark>, by: ApplyContext) -> Outcome {
         let own = Mark { index: by.index, digest: self.digest() };
-        self.agreement.compare(before, own);
+        self.agreement.compare(leaders_previous, own);
         Ok(Applied::Done)
     }
 
@@ -408,7 +420,8 @@ impl Leaderboard {
     /// Sets a player's score in one season or, without `season`, in the ranking of all time.
     fn set_score(
         &mut self,
-        (board, season): (&str, Option<&str>),
+        board: &str,
+        season: Option<&str>,
         score: &Submission<'_>,
         keeps_metadata: bool,
         by: ApplyContext,
@@ -459,7 +472,8 @@ impl Leaderboard {
         }
         let number = self.names.number_of(player);
 
-        // An erasure also removes the player's hiding, and the reason of a ban. The ban stays.
+        // An erasure also takes the player off the list of hidden players, and clears the reason of
+        // a ban. The ban itself stays.
         let mut was_hidden = false;
         let mut had_ban_reason = false;
         let is_erasure = board.is_none();

@@ -29,7 +29,8 @@ impl Leaderboard {
         keeps_scores: bool,
         by: ApplyContext,
     ) -> Outcome {
-        // Bans have a time from version 7 on. A snapshot stores "no time" as 0, so 0 is no time.
+        // Bans have a time from version 7 on. A time of 0 is left out, because a snapshot could not
+        // tell it from a missing time.
         let has_time = by.cluster.records_undos_and_bans() && by.now.0 > 0;
         let time = if has_time { Some(by.now) } else { None };
         // From version 9 on, a ban without a reason keeps the reason of the ban that it replaces.
@@ -89,18 +90,19 @@ impl Leaderboard {
     /// rankings. If `reason` is `None`, shows the rows again.
     pub(super) fn hide_scores(
         &mut self,
-        (board, season): (&str, Option<&str>),
+        board: &str,
+        season: Option<&str>,
         player: &str,
         reason: Option<&str>,
         by: ApplyContext,
     ) -> Outcome {
         let hides = reason.is_some();
-        // Showing a row also overrules a ban that has hidden it. A current ban that keeps the
-        // scores is the exception: it hides rows in open rankings, which must show no banned
+        // If a ban has hidden the row, showing the row removes that cause too. But it does not
+        // while the player has a ban that keeps the scores: open rankings must show no banned
         // player.
         let overrules_ban = !hides && !self.bans.keeps_scores_of(player);
-        // When a restore replays this on a board of the past, `now` stands still. `score_time` is
-        // the time of the entry even then.
+        // A restore may run this again with a `now` that stands still. `score_time` is the time of
+        // the entry even then.
         let time = by.score_time.unwrap_or(by.now);
         let mut changed_rows = 0;
         self.write_board(board, by, |board, names, _| {
@@ -115,13 +117,14 @@ impl Leaderboard {
             };
             let number = names.number_of(player);
             board.change_hiding(names, (number, player), rankings, by, |hidden_by| {
-                if hides || hidden_by.score.is_some() || (hidden_by.ban && overrules_ban) {
+                let loses_cause = hidden_by.score.is_some() || (hidden_by.ban && overrules_ban);
+                if hides || loses_cause {
                     changed_rows += 1;
                 }
                 if overrules_ban {
                     hidden_by.ban = false;
                 }
-                // Each row owns its reason, as it does after a snapshot is loaded.
+                // Each row gets a separate copy of the reason, as it has in a loaded snapshot.
                 hidden_by.score = reason.map(|reason| Hiding { reason: reason.into(), time });
             });
             Ok(())
@@ -149,7 +152,8 @@ impl Leaderboard {
     /// Sets the display names from an imported file, each with its own outcome.
     pub(super) fn import_names(&mut self, names: &[PlayerName<'_>], by: ApplyContext) -> Outcomes {
         let set_name = |&PlayerName { player, name }: &PlayerName<'_>| {
-            // A file from the game still has the very names that moderators have replaced.
+            // The file comes from the game, and may still have a name that a moderator has
+            // replaced.
             if self.has_locked_name(player) {
                 return Err(Refusal::NameLocked);
             }

@@ -5,6 +5,8 @@
 //! each id a *number*, by which rankings refer to it. A *display name* is shown in place of the id.
 //! It comes from a request, or from a *claim* in the token with which the player submits a score. A
 //! moderator can *lock* a display name, so that only a moderator can change it.
+//!
+//! A *row* is a player's score in one ranking. `by` describes the entry that makes a change.
 
 use raft_state_machine::LogIndex;
 
@@ -29,7 +31,8 @@ pub struct RecordFinder(Option<u32>);
 
 impl RecordFinder {
     pub fn find(self, scores: Scores<'_>) -> Option<Row<'_>> {
-        scores.row_by_number(self.0?)
+        let Self(number) = self;
+        scores.row_by_number(number?)
     }
 }
 
@@ -110,8 +113,8 @@ impl Leaderboard {
 
     /// The player whose id is `text`, and the players whose display name begins with `text`.
     pub fn find_players<'a>(&'a self, text: &'a str) -> Matches<'a> {
-        // The table may still have the id of a player who is gone. So the search leaves out the
-        // player with this very id, and `knows_player` decides about that player.
+        // The table `names` may still have the id of a player who is gone. So the search skips the
+        // id `text`, and that id is added afterwards if its player still exists.
         let id_if_other = |number| {
             let id = self.names.name_store().get(number);
             if id == text { None } else { Some(id) }
@@ -134,8 +137,8 @@ impl Leaderboard {
             || self.names.number_of(player).is_some_and(is_used)
     }
 
-    /// Updates the display names after a command was executed. This is no part of `execute`,
-    /// because the restore of a board executes old commands again, on today's table of names.
+    /// Updates the display names after a command was executed. This is no part of `execute`: the
+    /// restore of a board runs old commands through that, and they must not change today's names.
     pub(super) fn update_display_names(
         &mut self,
         command: &Command<'_>,
@@ -147,14 +150,17 @@ impl Leaderboard {
             // A removal from all boards also removes the display name.
             (Action::RemovePlayer { board: None, player }, _) => {
                 let had_name = self.set_display_name(player, None, by);
-                // `execute` has found nothing to remove, but the display name was something.
+                // `execute` has refused the removal, because it found nothing. But a display name
+                // was removed, so the removal succeeds, with rows on no board.
                 if had_name && outcomes.as_slice() == [Err(Refusal::UnknownPlayer)] {
-                    *outcomes = Outcomes::Single(Ok(Applied::PlayerRemoved(0)));
+                    let board_count = 0;
+                    *outcomes = Outcomes::Single(Ok(Applied::PlayerRemoved(board_count)));
                 }
             }
             (Action::RenamePlayer { player, to }, _) if is_ok && player != to => {
                 self.move_display_name(player, to, by);
             }
+            // The player's token has a claim. Claims count from version 6 of commands on.
             (Action::Vote { .. } | Action::Submit { .. }, Some(text))
                 if is_ok && by.cluster.has_moderation() =>
             {
@@ -190,7 +196,8 @@ impl Leaderboard {
             // An old token must not bring back a name that a request has changed.
             return current.source == NameSource::Claim;
         }
-        // A player who does not get on a full board must leave nothing in the state.
+        // A first name needs a row. A full board may not have taken the player, who must then leave
+        // nothing in the state.
         let Some(board) = board.and_then(|name| self.boards.get(name)) else { return false };
         self.names.number_of(player).is_some_and(|number| board.has_player(number))
     }
@@ -207,8 +214,8 @@ impl Leaderboard {
             return false;
         }
         self.last_display_name = by.index;
-        // The node's disk still has the removed name, and the player's id may be unused from here
-        // on.
+        // `last_removal` tells the node that its disk still has the removed name. The collector
+        // frees unused ids, and this player's id may have become one.
         if name.is_none() {
             self.last_removal = by.index;
             self.collector.on_player_removed();

@@ -30,8 +30,10 @@ pub mod v7;
 use raft_state_machine::LogIndex;
 
 use super::Leaderboard;
+use crate::bans::Bans;
 use crate::board::{ApplyContext, BoardState};
 use crate::discard::drop_in_background;
+use crate::hiding::HiddenPlayers;
 use crate::log::command::{Action, Command, RestoreStep};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
@@ -47,7 +49,7 @@ impl Leaderboard {
         step: RestoreStep<'_>,
         by: ApplyContext,
     ) -> Outcome {
-        // The snapshots of an earlier version of commands cannot hold a staged board.
+        // Before version 6 of commands, a snapshot cannot hold a staged board.
         if !self.version.takes_old_data() {
             return Err(Refusal::RestoreEnded);
         }
@@ -69,6 +71,8 @@ impl Leaderboard {
         }
     }
 
+    /// Creates the staging. `mode` says whether the restore may replace a live board, whether the
+    /// later scores are merged in, and whether the restore is forced despite conflicts.
     fn begin_restore(
         &mut self,
         name: &str,
@@ -95,6 +99,8 @@ impl Leaderboard {
         Ok(Applied::Done)
     }
 
+    /// Adds the part with this `number` to the restore `id`. Parts are numbered from 0, and
+    /// `staging.parts` counts those that have arrived.
     fn stage_part(
         &mut self,
         name: &str,
@@ -143,8 +149,8 @@ impl Leaderboard {
         let accepted = self.accept_staged(name, &staging, staged, is_undo, by);
         drop_in_background(staging);
         let mut board = accepted?;
-        // A board can switch how it ranks ties. A season with the same seal (the proof of its final
-        // ranks) as on the live board must rank them as it does there.
+        // The two boards may rank ties differently. But the ranks of a *sealed* season are final.
+        // So a season that has the same seal on both boards ranks its ties as on the live board.
         if by.cluster.switches_ranking()
             && let Some(live) = self.boards.get(name)
         {
@@ -217,36 +223,11 @@ impl Leaderboard {
             return;
         }
         let action = &command.action;
-        // A backlog holds commands of version 7, which lacks `RollOverBoards`. On the backlog's
-        // single board, `RollOver` does the same: it ends the seasons that are over.
-        let roll_over = Command::from(Action::RollOver);
-        let deferred =
-            if let Action::RollOverBoards { .. } = action { &roll_over } else { command };
         let sanctions = (&self.bans, &self.hidden);
         let mut ended = Vec::new();
         for (name, staging) in &mut self.stagings {
             let live = self.boards.get(name);
-            let goes_on = if let Action::CorrectRows { board, .. }
-            | Action::Overwrite { board, .. } = *action
-            {
-                // A correction is meant for the live board, as its author has read it. It may be
-                // wrong for the staged board, so it ends the restore.
-                let has_changed_live_board =
-                    board == name.as_str() && outcomes.as_slice().iter().any(Result::is_ok);
-                !has_changed_live_board
-            } else if is_beyond_backlog(action, outcomes, name, staging, by) {
-                false
-            } else if let Action::RollOverBoards { boards } = action
-                && !boards.contains(&name.as_str())
-            {
-                // At midnight, many entries roll over other boards. They must not fill the backlog.
-                true
-            } else if staging.terms.is_some() {
-                v7::defer(name, staging, live, deferred, outcomes, by)
-            } else {
-                let entry = (&deferred.action, outcomes);
-                legacy::defer((name, staging), sanctions, live, entry, by)
-            };
+            let goes_on = update_backlog(name, staging, live, sanctions, command, outcomes, by);
 
             // The restore counts as of `Begin`, so it must not take back a later deletion.
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]
@@ -258,6 +239,47 @@ impl Leaderboard {
         for name in ended {
             self.drop_staging(name.as_str(), by);
         }
+    }
+}
+
+/// Copies a command that was just executed into the backlog of the board `name`, if the staged
+/// board needs it. Returns false if the restore must end.
+fn update_backlog(
+    name: &BoardId,
+    staging: &mut Staging,
+    live: Option<&BoardState>,
+    sanctions: (&Bans, &HiddenPlayers),
+    command: &Command<'_>,
+    outcomes: &Outcomes,
+    by: ApplyContext,
+) -> bool {
+    let action = &command.action;
+    // A correction is meant for the live board, as its author has read it. It may be wrong for the
+    // staged board, so it ends the restore.
+    if let Action::CorrectRows { board, .. } | Action::Overwrite { board, .. } = *action {
+        let has_changed_live_board =
+            board == name.as_str() && outcomes.as_slice().iter().any(Result::is_ok);
+        return !has_changed_live_board;
+    }
+    if is_beyond_backlog(action, outcomes, name, staging, by) {
+        return false;
+    }
+    // At midnight, many entries end the seasons of other boards. They must not fill the backlog.
+    if let Action::RollOverBoards { boards } = action
+        && !boards.contains(&name.as_str())
+    {
+        return true;
+    }
+
+    // A backlog holds commands of version 7, which lacks `RollOverBoards`. On the backlog's single
+    // board, `RollOver` does the same: it ends the seasons that are over.
+    let roll_over = Command::from(Action::RollOver);
+    let deferred = if let Action::RollOverBoards { .. } = action { &roll_over } else { command };
+    let follows_v7 = staging.terms.is_some();
+    if follows_v7 {
+        v7::defer(name, staging, live, deferred, outcomes, by)
+    } else {
+        legacy::defer((name, staging), sanctions, live, (&deferred.action, outcomes), by)
     }
 }
 
@@ -274,8 +296,8 @@ fn is_beyond_backlog(
     if outcomes.as_slice() != [Ok(Applied::BoardChanged)] {
         return false;
     }
-    // A backlog runs by the rules of version 6, which would refuse a switch of the ranking, and
-    // with it the whole change.
+    // The backlog is executed on a state of version 6. That state would refuse a switch of how ties
+    // are ranked, and with it the whole change.
     if by.cluster.switches_ranking() && may_switch_ranking(action, name, staging) {
         return true;
     }
@@ -286,8 +308,11 @@ fn is_beyond_backlog(
 /// to rank ties. Before the first part, the board's way is unknown, and a switch is assumed.
 fn may_switch_ranking(action: &Action<'_>, name: &BoardId, staging: &Staging) -> bool {
     let Action::SetBoard { board, rules, .. } = action else { return false };
-    let Some(from) = rules.ranking.and_then(Ranking::counterpart) else { return false };
-    *board == name.as_str() && staging.board.as_ref().is_none_or(|it| it.rules.ranking == from)
+    // The counterpart of each of the two ways is the other way.
+    let Some(other_way) = rules.ranking.and_then(Ranking::counterpart) else { return false };
+    let may_have_other_way =
+        staging.board.as_ref().is_none_or(|staged| staged.rules.ranking == other_way);
+    *board == name.as_str() && may_have_other_way
 }
 
 /// Whether the action changes rules of the staged board that only version 11 handles correctly. A

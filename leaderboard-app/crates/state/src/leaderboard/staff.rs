@@ -60,7 +60,7 @@ impl Leaderboard {
         }
 
         // A refused command has changed nothing. But an erasure, the removal of a player from all
-        // boards, is final even if it is refused because it finds no score.
+        // boards, is noted even if it is refused because it finds no score.
         let is_erasure = matches!(action, Action::RemovePlayer { board: None, .. });
         if !is_erasure && !outcomes.as_slice().iter().any(Result::is_ok) {
             return;
@@ -70,13 +70,12 @@ impl Leaderboard {
                 self.note_staff_change(Subject::Player(player), by);
                 self.note_staff_change(Subject::Player(to), by);
             }
-            // The game's server sets names too, and is not staff. Only a moderator's command has
-            // this override.
+            // The game's server sets display names too, and is not staff. A command from staff is
+            // recognized by its permission to replace a locked name.
             Action::SetDisplayName { .. } if !command.overrides.replaces_locked_name => {}
-            // The name is the same as before. A game's server with an administrator's key has the
-            // override, and may send the name at each login.
-            Action::SetDisplayName { .. }
-                if outcomes.as_slice() == [Ok(Applied::DisplayNameSet(false))] => {}
+            // A game's server with an administrator's key has that permission too, and may send the
+            // same name at each login. So an unchanged name is not noted.
+            Action::SetDisplayName { .. } if is_name_unchanged(outcomes) => {}
             Action::DeleteBoard { board } | Action::Overwrite { board, .. } => {
                 self.note_staff_change(Subject::Board(board), by);
             }
@@ -114,9 +113,10 @@ impl Leaderboard {
         let mut rules_affect_rows = false;
         let mut new_seasons = Vec::new();
         if let Some(BoardBefore { rules, lasting_seasons }) = before {
-            // On a board with a capacity, submissions can drop a row, so a subtraction from a score
-            // needs the row's tag. Without the capacity, the player's tag is enough. A player's tag
-            // from before must therefore fail: the row may have been dropped since.
+            // A board with a capacity drops its last rows, and a player's tag does not notice that.
+            // So the conditions accept that tag for a subtraction only on a board without a
+            // capacity. A tag from the time with a capacity must not pass once the capacity is
+            // gone.
             let loses_capacity = rules.capacity.is_some() && board.rules.capacity.is_none();
             // With other decimals, the same stored number means another score.
             let changes_unit = rules.decimals != board.rules.decimals;
@@ -140,4 +140,9 @@ impl Leaderboard {
     fn note_staff_change(&mut self, subject: Subject<'_>, by: ApplyContext) {
         self.staff_changes.note(subject, StaffChange { index: by.index, time: by.now });
     }
+}
+
+fn is_name_unchanged(outcomes: &Outcomes) -> bool {
+    let has_changed = false;
+    outcomes.as_slice() == [Ok(Applied::DisplayNameSet(has_changed))]
 }

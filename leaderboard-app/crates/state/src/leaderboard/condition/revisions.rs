@@ -86,8 +86,11 @@ pub(crate) fn put_slot(bytes: &mut Vec<u8>, slot: u16, index: LogIndex) {
 }
 
 pub(crate) fn read_slot(reader: &mut Reader<'_>) -> Result<(u16, LogIndex), DecodeError> {
-    let slot = u16::try_from(reader.varint()?);
-    Ok((slot.map_err(|_| DecodeError::Damaged("there is no such slot"))?, LogIndex(reader.u64()?)))
+    let Ok(slot) = u16::try_from(reader.varint()?) else {
+        return Err(DecodeError::Damaged("there is no such slot"));
+    };
+    let index = LogIndex(reader.u64()?);
+    Ok((slot, index))
 }
 
 fn digest_bytes(slot: u16, index: LogIndex) -> Vec<u8> {

@@ -3,7 +3,7 @@
 //!
 //! In version 10, each kind of a moderator's decision has its own *tag* (an HTTP entity tag): the
 //! digest of the *facts* on which that decision rests. The moderator reads the tag, and sends it
-//! with the change. `apply` makes the change only if the facts still have that digest.
+//! with the change. The nodes make the change only if the facts still have that digest.
 //!
 //! A *row* is a player's score in one ranking. A hidden row *returns* to the ranks when its ban or
 //! hiding is lifted. On a board with a `capacity`, that can drop the last row. The state's
@@ -102,7 +102,8 @@ impl<'a> Facts<'a> {
         }
         let mut bytes = self.about(b's', player);
         put_ranking(&mut bytes, ranking);
-        // A new season may take the name of a discarded one. The start tells them apart.
+        // A new season may take the name of a discarded one. The time of its start tells them
+        // apart. The ranking of all time has no start, and gives 0.
         bytes.put_u64_le(ranking.season.map_or(0, |it| it.from().0));
         bytes.put_u64_le(self.last_correction(ranking.board, player).0);
         if rules.capacity.is_some() {
@@ -113,7 +114,8 @@ impl<'a> Facts<'a> {
 
     /// The first bytes of the facts about a player. They change if the id passes to another person.
     fn about(self, kind: u8, player: &str) -> Vec<u8> {
-        // A tag from before the state had revisions must not match.
+        // `has_facts` is true from version 10 on. It is hashed so that a tag which was read in an
+        // earlier version, without revisions, does not match.
         let mut bytes = vec![kind, self.state.version.has_facts().into()];
         codec::put_short_string(&mut bytes, player);
         bytes.put_u64_le(self.state.revisions.last(Topic::Id(player)).0);
@@ -131,9 +133,11 @@ impl<'a> Facts<'a> {
         bytes.put_u8(self.is_due(ranking).into());
     }
 
-    /// Whether the entry that checks the tag would first end or seal the season. For a reader this
-    /// is false, so a tag that covers it fails in such an entry.
+    /// Whether the entry that checks the tag would first end or seal the season. A reader has no
+    /// `now`, and always hashes false. So the reader's tag fails in an entry for which this is
+    /// true.
     fn is_due(self, RankingOf { board, season }: RankingOf<'_>) -> bool {
+        // The next event of a season is its end if it is open, and otherwise its automatic seal.
         let next =
             season.and_then(|it| if it.is_open() { it.until() } else { board.seal_time(it) });
         next.zip(self.now).is_some_and(|(next, now)| next <= now)
@@ -219,7 +223,8 @@ impl Leaderboard {
             Condition::Facts(expected) if by.cluster.has_facts() => {
                 facts.check(&command.action, expected)?;
             }
-            // This state has not noted the changes that such a condition is about.
+            // `Facts` needs version 10, and `Unchanged` version 11. This state has not noted the
+            // changes that such a condition is about.
             Condition::Facts(_) | Condition::Unchanged(_) => return Err(Refusal::ConditionFailed),
             // The last step below checks these, against the digest of the board or of a row.
             Condition::Always | Condition::Exists | Condition::OneOf(_) => {}

@@ -76,7 +76,7 @@ fn redo(state: &mut Leaderboard, merges: bool, logged: &Logged<'_>, by: ApplyCon
     let (action, version) = (&logged.command.action, logged.version);
     // On a board of the past, time stands still, so that no season ends.
     let by = if merges { by } else { ApplyContext { now: Timestamp(0), ..by } };
-    // This state has no bans, and `Unban` would be refused without one.
+    // `state` has no bans, so it would refuse an `Unban`. It gets a ban for that action to lift.
     if let Action::Unban { player } = action {
         state.bans.insert(player, Ban::default());
     }
@@ -126,7 +126,7 @@ fn reconcile(
     by: ApplyContext,
 ) -> bool {
     let Leaderboard { names, bans, hidden, .. } = cluster;
-    // `remove_banned` looks for banned players only if this is set.
+    // No season has reopened, but `remove_banned` looks for banned players only if this is set.
     board.has_reopened = true;
     board.remove_banned(names, bans, by);
     board.match_hidden_players(names, hidden, by, |player, it| {
@@ -135,6 +135,7 @@ fn reconcile(
     });
     // A board of the past also hides banned players in the seasons that wait for their seal.
     if !merges {
+        // All ids sort after "", so this visits every banned player.
         for player in bans.iter_after("") {
             let player = (names.number_of(player), player);
             board.change_hiding(names, player, Rankings::AwaitingSeal, by, |it| it.ban = true);
@@ -143,6 +144,7 @@ fn reconcile(
     }
 
     let Some(live) = cluster.boards.get(&board.id) else { return true };
+    // The board takes the place of the live one, and so takes the index of its creation.
     board.created = live.created;
     board.roll_over_seasons(by);
     // Each sealed season of the live board must be sealed here too, with the same ranks.
@@ -186,7 +188,8 @@ fn later_changes<'a>(
         Action::RemovePlayer { .. } => {
             matches!(first, Ok(_) | Err(Refusal::UnknownPlayer | Refusal::UnknownBoard))
         }
-        // A ban stays with the old id, and would not find the renamed rows. So it is applied first.
+        // A ban stays with the old id, and would not find the renamed rows. So the backlog gets a
+        // plain ban, which removes the scores, before the rename.
         &Action::RenamePlayer { player, .. } if first.is_ok() && bans.contains(player) => {
             return vec![Action::plain_ban(player), action.clone()];
         }
@@ -197,7 +200,8 @@ fn later_changes<'a>(
         _ if !merges => false,
         Action::Submit { board, season, scores } => {
             // The score has counted in the cluster. It must count here even if its season never
-            // began on this board, so the name of the season is dropped.
+            // began on this board, so the name of the season is dropped. `ALL_TIME_ONLY` stays: it
+            // is no season, but keeps the score out of all seasons.
             let season = season.filter(|it| *it == ALL_TIME_ONLY);
             let counted = scores.iter().zip(outcomes).filter(|it| it.1.is_ok());
             return counted
@@ -207,7 +211,8 @@ fn later_changes<'a>(
         Action::Vote { .. } | Action::SetScore { .. } if first.is_ok() => {
             return with_hiding(action.clone()).collect();
         }
-        // In the cluster, the reopened season has lost the players who were banned at that moment.
+        // In the cluster, reopening has removed all banned players from the season. The backlog
+        // runs without bans, so it gets a removal for each of those players.
         &Action::ChangeSeason { board, season, action: SeasonAction::Reopen } if first.is_ok() => {
             let banned = bans.iter_after("").map(|player| Action::RemoveFromSeason {
                 board,
@@ -240,7 +245,8 @@ fn later_changes<'a>(
         | Action::TrimKeys { .. }
         | Action::RaiseVersion => false,
     };
-    // Only a board of the past needs its aliases resolved.
+    // The result is the action if it `reaches` the backlog, and otherwise empty. Only a board of
+    // the past needs its aliases resolved, so a restore that merges passes no live board.
     Vec::from_iter(reaches.then(|| resolve_alias(action.clone(), live.filter(|_| !merges))))
 }
 

@@ -25,13 +25,16 @@ use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::Leaderboard;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
-use crate::log::command::{ALL_TIME_ONLY, Action, Overrides};
+use crate::log::command::{ALL_TIME_ONLY, Action, Command, Overrides};
 use crate::log::response::Response;
 use crate::outcome::{Applied, Outcome};
 use crate::ranking::names::Names;
 use crate::staging;
 use crate::types::{BoardId, Score};
 use crate::version::Version;
+
+/// The time for an entry that must end no season.
+const STANDSTILL: Timestamp = Timestamp(0);
 
 impl Rerun {
     /// Begins a second run from the current state of the first run. The board need not exist yet.
@@ -61,11 +64,13 @@ impl Rerun {
         if self.merges
             && let Some(live) = first.boards.get(&self.id)
         {
-            // The idempotency keys of the latest imports derive from this index.
+            // The board keeps the index of the entry that created the live board, because imports
+            // derive their idempotency keys from that index.
             board.created = live.created;
         }
         let mut settled = Settled::new(board, &self.state.names);
-        settled.impose(&self.state.bans, &first.bans, &first.hidden, first.context_at(entry));
+        let bans_already_applied = &self.state.bans;
+        settled.impose(bans_already_applied, &first.bans, &first.hidden, first.context_at(entry));
         Some(settled)
     }
 
@@ -135,30 +140,14 @@ impl Rerun {
         };
 
         if let Action::CorrectRows { player, rows, .. } = &action {
-            let mut conflicts = Vec::new();
-            for (row, &first_outcome) in rows.iter().zip(response.outcomes.as_slice()) {
-                let conflict = self.follow_row(player, row, first_outcome, *version, by);
-                conflicts.extend(conflict);
-            }
+            let mut conflicts = self.follow_correction(player, rows, response, *version, by);
             conflicts.extend(reinterpreted);
             self.pass_time(first, entry);
             return conflicts;
         }
 
-        if let Action::RenamePlayer { player, .. } = action
-            && !self.merges
-            && first.bans.contains(player)
-        {
-            // A board of the past gets its bans only at the end. But before version 8 of commands,
-            // a ban stays with the old id, and would not find the renamed rows then.
-            self.state.execute(&Action::plain_ban(player), *version, by);
-        }
-        // The client's condition (`If-Match`) has held in the first run, and should hold here too.
-        // For `SetScore`, the replaced scores are compared below instead.
-        let condition_fails = self.merges
-            && action.board().is_some()
-            && !matches!(action, Action::SetScore { .. })
-            && !self.state.digest_condition_holds(command, by);
+        self.ban_before_rename(first, &action, *version, by);
+        let condition_fails = self.condition_fails(&action, command, by);
         let (outcome, mut conflicts) = self.redo(&action, *version, by);
         self.pass_time(first, entry);
 
@@ -170,6 +159,56 @@ impl Rerun {
             && corrects_another_row(response.outcome(), outcome)
         {
             conflicts.push(Conflict::of_action(Harm::Corrected, &action));
+        }
+        conflicts
+    }
+
+    /// If the action renames a banned player on a board of the past, applies the ban first.
+    ///
+    /// Such a board normally gets its bans at the end. But before version 8 of commands a ban stays
+    /// with the old id, so at the end it would not find the renamed rows.
+    fn ban_before_rename(
+        &mut self,
+        first: &Leaderboard,
+        action: &Action<'_>,
+        version: Version,
+        by: ApplyContext,
+    ) {
+        if let Action::RenamePlayer { player, .. } = *action
+            && !self.merges
+            && first.bans.contains(player)
+        {
+            self.state.execute(&Action::plain_ban(player), version, by);
+        }
+    }
+
+    /// Whether the client's condition (`If-Match`), which has held in the first run, fails here.
+    /// `SetScore` is exempt, because `corrects_another_row` compares the replaced scores instead.
+    fn condition_fails(
+        &self,
+        action: &Action<'_>,
+        command: &Command<'_>,
+        by: ApplyContext,
+    ) -> bool {
+        self.merges
+            && action.board().is_some()
+            && !matches!(action, Action::SetScore { .. })
+            && !self.state.digest_condition_holds(command, by)
+    }
+
+    /// Follows a *correction*, which takes a false score out of several rankings.
+    fn follow_correction(
+        &mut self,
+        player: &str,
+        rows: &[RowCorrection<'_>],
+        response: &Response,
+        version: Version,
+        by: ApplyContext,
+    ) -> Vec<Conflict> {
+        let mut conflicts = Vec::new();
+        for (row, &first_outcome) in rows.iter().zip(response.outcomes.as_slice()) {
+            let conflict = self.follow_row(player, row, first_outcome, version, by);
+            conflicts.extend(conflict);
         }
         conflicts
     }
@@ -207,7 +246,7 @@ impl Rerun {
         conflicts
     }
 
-    /// Follows one row of a correction, which takes a false score out of a ranking.
+    /// Follows one row of a correction.
     ///
     /// The row gets the result that it had in the first run: its removal, or its new score. A
     /// subtraction is never simply repeated, because the second run may lack the false points
@@ -223,6 +262,8 @@ impl Rerun {
         let Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) = first_outcome else {
             return None;
         };
+        // `wanted` is the row after the correction in the first run, and `found` is the row that
+        // the second run has. `None` is no row.
         let false_score = receipt.previous;
         let wanted = if row.change == RowChange::Remove { None } else { Some(receipt.score) };
         let id = self.id.clone();
@@ -273,9 +314,11 @@ impl Rerun {
         action: &Action<'_>,
         overrides: Overrides,
     ) -> bool {
-        let (Some(own), Some(live)) = (self.board(), first.board(&self.id)) else { return false };
+        let (Some(second), Some(live)) = (self.board(), first.board(&self.id)) else {
+            return false;
+        };
         // New scores are meant for the decimals of the cluster's board.
-        let has_other_decimals = own.rules().decimals != live.rules().decimals;
+        let has_other_decimals = second.rules().decimals != live.rules().decimals;
         match action {
             Action::SetBoard { rules, .. } => {
                 // A new unit is meant if the request has agreed to it, and the live board has
@@ -283,7 +326,7 @@ impl Rerun {
                 // its agreement is assumed.
                 let has_agreed = overrides.reinterprets_scores || !first.version.has_overrides();
                 let is_meant = has_agreed && live.has_rows();
-                !is_meant && own.would_reinterpret_scores(rules)
+                !is_meant && second.would_reinterpret_scores(rules)
             }
             // A board of the past gets only the removals of a correction.
             Action::CorrectRows { rows, .. } => {
@@ -322,7 +365,7 @@ impl Rerun {
     /// because an erased player must not come back.
     pub fn follow_undecided(&mut self, entry: EntryId, logged: &Logged<'_>) {
         if let action @ Action::RemovePlayer { .. } = &logged.command.action {
-            let by = ApplyContext::new(LogIndex(entry.index), Timestamp(0), Version::V6);
+            let by = ApplyContext::new(LogIndex(entry.index), STANDSTILL, Version::V6);
             self.state.execute(action, logged.version, by);
         }
     }
@@ -336,7 +379,7 @@ impl Rerun {
         } else {
             // On a board of the past, time stands still. Otherwise a season could end before the
             // banned players have left it.
-            ApplyContext { now: Timestamp(0), ..by }
+            ApplyContext { now: STANDSTILL, ..by }
         }
     }
 }
@@ -366,21 +409,21 @@ fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u
     fn ranks(season: Season<'_>) -> impl Iterator<Item = (u64, Option<&str>, i64)> {
         season.scores().rows_at(0).map(|row| (row.rank, row.name(), row.place.score.get()))
     }
-    for own in board.ended.iter_mut().filter(|it| it.seal.is_some()) {
-        let Some(other) = live.season(&own.name) else { continue };
-        let is_same_season = own.has_name(other.name());
-        let is_sealed_in_time = other.seal().is_some_and(|seal| seal.index.0 <= through);
-        let is_alike =
-            own.seal == other.seal() && own.standings.ranking() == other.scores().ranking();
-        if !is_same_season || !is_sealed_in_time || is_alike {
+    for restored in board.ended.iter_mut().filter(|it| it.seal.is_some()) {
+        let Some(on_live) = live.season(&restored.name) else { continue };
+        let is_same_season = restored.has_name(on_live.name());
+        let is_sealed_in_time = on_live.seal().is_some_and(|seal| seal.index.0 <= through);
+        let has_seal_already = restored.seal == on_live.seal()
+            && restored.standings.ranking() == on_live.scores().ranking();
+        if !is_same_season || !is_sealed_in_time || has_seal_already {
             continue;
         }
         // The season also takes over how `live` ranks ties. If the undo takes back a switch of that
         // rule, a season that was sealed since the switch stays as it was sealed.
-        let mut kept = SeasonState { seal: other.seal(), ..SeasonState::clone(own) };
-        kept.standings.switch_ranking(other.scores().ranking());
-        if ranks(other).eq(ranks(Season::new(&kept, names))) {
-            *own = EndedSeason::new(kept);
+        let mut candidate = SeasonState { seal: on_live.seal(), ..SeasonState::clone(restored) };
+        candidate.standings.switch_ranking(on_live.scores().ranking());
+        if ranks(on_live).eq(ranks(Season::new(&candidate, names))) {
+            *restored = EndedSeason::new(candidate);
         }
     }
 }
@@ -445,7 +488,8 @@ impl Settled<'_> {
     pub fn move_to(&mut self, cluster: &Leaderboard, entry: EntryId) {
         let Leaderboard { bans, hidden, .. } = cluster;
         let by = cluster.context_at(entry);
-        self.impose(&Bans::default(), bans, hidden, by);
+        let bans_already_applied = Bans::default();
+        self.impose(&bans_already_applied, bans, hidden, by);
         self.board.match_hidden_players(self.names, hidden, by, |player, hidden_by| {
             let was_hidden = hidden_by.any();
             if !bans.contains(player) {

@@ -1,7 +1,6 @@
 //! The rules of restores that began in version 7 of commands. **What they decide must never
-//! change**: `apply` runs them, logs and snapshots of release 0.1.3 have such restores, and every
-//! node must reach the same state from them. Another decision needs a new version of commands, and
-//! a new file.
+//! change**: logs and snapshots of release 0.1.3 have such restores, and every node must reach the
+//! same state from them. Another decision needs a new version of commands, and a new file.
 //!
 //! The *tool* `backup restore-board` calls these rules too, for its preview. To mend a preview,
 //! change `preview.rs`. `pinned_tests.rs` replays logs of release 0.1.3, and fails if a decision
@@ -16,8 +15,8 @@
 //! final.
 //!
 //! A restore that *merges* keeps the later scores. An *undo*, which takes back a mistake in the
-//! log, is such a restore. Any other restores a *board of the past*. That board gets no later
-//! score, but must not bring back a player who was removed or hidden since.
+//! log, merges too. A restore that does not merge makes a *board of the past*. That board gets no
+//! later score, but must not bring back a player who was removed or hidden since.
 
 pub mod rerun;
 pub mod settled;
@@ -55,14 +54,14 @@ pub(super) fn defer(
         return true;
     };
     if outcomes.as_slice() == [Ok(Applied::BoardCreated)] {
-        // A client has created the board during the upload, and the operator has not agreed to
-        // replace this new board. A restore that may replace nothing goes on, so that its last step
-        // can report that the board exists.
+        // A client has created the board during the upload. If the restore may replace a board, it
+        // ends here: the operator has not agreed to replace this new one. Any other restore goes
+        // on, and its last step reports that the board exists.
         return !staging.replaces;
     }
-    // A correction or a conditional change is meant for the live board, as its author has read it.
-    // It may be wrong for the staged board, which only the tool's preview can tell. So it ends the
-    // restore.
+    // A correction or a conditional change (`If-Match`) is meant for the live board, as its author
+    // has read it. Only the tool's preview can tell whether it suits the staged board too. So such
+    // a change ends the restore, by the result at the end of this function.
     let is_correction = matches!(action, Action::SetScore { .. });
     let is_conditional =
         action.board().is_some() && matches!(command.condition, Condition::OneOf(_));
@@ -236,9 +235,9 @@ impl Leaderboard {
         let Terms { bans, hidden, .. } = terms;
         let id = staged.id.clone();
         let mut begun = Settled::new(staged, &self.names);
-        // `followed` are the bans that the board has got already, and that are not applied again. A
-        // board that merges has got them all from this log, and a moderator may have overruled one
-        // since, by showing a row.
+        // `impose` skips the `followed` bans, which the board has got already. A board that merges
+        // has got all bans from the log. Applying one again could hide a row that a moderator has
+        // shown since. A board of the past has got no ban yet.
         let followed = if staging.merges { bans } else { &Bans::default() };
         begun.impose(followed, bans, hidden, by);
         let (board, mut conflicts) = begun.into_parts();

@@ -64,7 +64,8 @@ impl<'a> Settled<'a> {
         board.has_reopened = true;
         board.remove_banned(names, bans, by);
         board.match_hidden_players(names, hidden, by, |player, hidden_by| {
-            // The board hides this player and the cluster does not, so the player is unhidden.
+            // The board hides this player and the cluster does not. Matching the cluster shows the
+            // player, which is a conflict.
             if hidden_by.player && !hidden.contains(player) {
                 conflicts.push(Conflict::new(Harm::Shown, Some(player), None));
             }
@@ -88,6 +89,7 @@ impl<'a> Settled<'a> {
         let mut report = |harm, season: Season<'_>| {
             conflicts.push(Conflict::new(harm, None, Some(season.name())));
         };
+        // Each season is compared by its known seal and by `own`, its seal on this board.
         for season in board.seasons() {
             match (known.of(season.name()), season.seal()) {
                 // A sealed result is final: it must neither change nor open again.
