@@ -27,14 +27,16 @@ pub struct DisplayName {
 impl DisplayName {
     /// `None` for an empty cell.
     pub(crate) fn from_cell(cell: &Cell) -> Option<Box<Self>> {
-        // An export may have escaped the name, so that a spreadsheet does not compute it.
-        let text = unescape(cell.as_name());
+        // An export may have escaped the name, so that a spreadsheet does not compute it. Damage
+        // shows in the cell as it is written: `="1E+16"` is a text, and no rounded number.
+        let written = cell.as_name();
+        let text = unescape(written);
         let is_damaged = match cell.kind {
             // An export quotes a real name that looks like the damage below.
             CellKind::Quoted => false,
             // A spreadsheet leaves `#N/A` for an error, and `7.65E+16` for a long id.
-            CellKind::Text => is_error_text(&text) || is_rounded_id(&text),
-            CellKind::Number { .. } => is_rounded_id(&text),
+            CellKind::Text => is_error_text(written) || is_rounded_id(written),
+            CellKind::Number { .. } => is_rounded_id(written),
             // A date, a time, a truth value, an error, or a formula without a result.
             _ => true,
         };

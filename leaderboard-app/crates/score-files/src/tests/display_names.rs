@@ -64,6 +64,12 @@ fn name_column_that_is_missing_or_taken_is_a_question() {
 }
 
 #[test]
+fn name_in_text_formula_is_no_rounded_number() {
+    let file = "player,score,nick\nu1,5,=\"1E+16\"\n";
+    assert_eq!(named(file, "nick", None).as_deref(), Ok("u1=5:1E+16"));
+}
+
+#[test]
 fn list_of_refused_rows_keeps_names() {
     let mut list = bad_rows_header(None, true).into_bytes();
     let display_name = DisplayName::from_json(r#""007""#);
