@@ -14,15 +14,20 @@ fn score_with_point_or_colon_is_read_as_shown() {
         ("83.000", 83_000),
         ("83.0", 83_000),
         ("1:02:03", 3_723_000),
-        ("-0.5", -500),
         ("83e0", 83),
         ("83456e0", 83_456),
-        ("0", 0),
     ] {
         for command in ["submit", "players set"] {
             let receipt = run_cli_ok(&format!("{command} laps ann {typed} -o json"), &at);
             assert!(receipt.contains(&format!(r#""score":{stored},"#)), "{typed}: {receipt}");
         }
+    }
+    for (typed, stored) in [("-0.5", -500), ("0", 0)] {
+        let receipt = run_cli_ok(&format!("submit laps ann {typed} -o json"), &at);
+        assert!(receipt.contains(&format!(r#""score":{stored},"#)), "{typed}: {receipt}");
+        let (code, _, stderr) =
+            run_cli(&format!("players set laps ann {typed}"), std::slice::from_ref(&at));
+        assert!(code == Some(1) && stderr.contains("more than zero"), "{typed}: {stderr}");
     }
     assert_eq!(run_cli_ok("submit default ann 12.0", &at), "ann has 12, rank 1 of 1\n");
 }
