@@ -1,8 +1,10 @@
 //! A continuous backup on a machine with faults of its own, and an operator who undoes mistakes
 //! with it.
 
+use std::cell::Cell;
 use std::fs;
 use std::ops::RangeInclusive;
+use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use leaderboard_app::cli::run_embedded;
@@ -28,18 +30,23 @@ const LAG_MAX: Duration = Duration::from_secs(3);
 /// The clock of an idle client is up to the idle interval of the world behind when an answer wakes it.
 const CLOCK_LAG_MAX: Duration = Duration::from_millis(50);
 
+/// The indexes of a restored cluster are at least this.
+const RESTORED_INDEX_MIN: u64 = 1 << 32;
+
 pub(crate) struct Archive<'a> {
     site: &'a RunContext,
     cluster: &'a Cluster,
     machine: Machine,
     keep: &'static str,
+    /// Whether the backup has taken the cluster for another one, since its last start.
+    has_refused_cluster: Rc<Cell<bool>>,
 }
 
 impl<'a> Archive<'a> {
     pub(crate) fn new(site: &'a RunContext, cluster: &'a Cluster) -> Self {
         let machine = site.world.machine(&format!("vault-{}", cluster.name));
         let keep = if site.one_in(3) { "10s" } else { "1d" };
-        Self { site, cluster, machine, keep }
+        Self { site, cluster, machine, keep, has_refused_cluster: Rc::default() }
     }
 
     /// With several endpoints, a command learns an index for its idempotency key before it writes.
@@ -54,10 +61,15 @@ impl<'a> Archive<'a> {
             self.keep
         );
         let arguments = self.site.arguments(&line);
+        let has_refused_cluster = Rc::clone(&self.has_refused_cluster);
+        has_refused_cluster.set(false);
         drop(self.machine.spawn(async move {
             loop {
                 let ended = run_embedded(arguments.clone(), std::future::pending()).await;
                 tracing::info!("the backup ends with {}: {}", ended.exit_code, ended.output);
+                if ended.output.contains("has the log of another cluster") {
+                    has_refused_cluster.set(true);
+                }
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         }));
@@ -192,10 +204,17 @@ impl<'a> Archive<'a> {
     pub(crate) async fn check_after_faults(&self) -> Result<(), Violation> {
         let (site, deadline) = (self.site, self.site.world.now() + LONG_TIMEOUT);
         let leader = site.last_leader(&self.cluster.nodes());
-        let goal = leader.and_then(|it| site.replicas.borrow().commit_of(it.machine.name()));
+        let goal =
+            leader.as_ref().and_then(|it| site.replicas.borrow().commit_of(it.machine.name()));
         loop {
             self.machine.kill();
             let last = self.check_random_state().await?;
+            if let (Some(leader), Some(last)) = (&leader, last)
+                && self.needs_new_archive(&leader.machine, last)
+            {
+                tracing::info!("all nodes were replaced during a gap: the archive begins anew");
+                self.machine.wipe();
+            }
             self.start(&self.balancers());
             if last >= goal {
                 return self.check_lag().await;
@@ -205,6 +224,15 @@ impl<'a> Archive<'a> {
             }
             site.world.sleep(Duration::from_secs(3)).await;
         }
+    }
+
+    /// The manual asks for a new archive if all nodes were replaced during a gap. Two restores of
+    /// one backup share their id, so only a known member shows that the cluster is still the same.
+    /// `last` is the archive's last index.
+    fn needs_new_archive(&self, leader: &Machine, last: u64) -> bool {
+        self.has_refused_cluster.get()
+            && last >= RESTORED_INDEX_MIN
+            && self.site.replicas.borrow().are_all_members_newer_than(leader.name(), last)
     }
 
     async fn check_lag(&self) -> Result<(), Violation> {

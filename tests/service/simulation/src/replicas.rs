@@ -11,7 +11,7 @@ use leaderboard_app::leaderboard::{BoardId, Digest, Leaderboard};
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::response::Response;
-use raft_core::{Entry, LogPosition, Payload, RoleKind, Status, Term, Timestamp};
+use raft_core::{DirectoryId, Entry, LogPosition, Payload, RoleKind, Status, Term, Timestamp};
 use raft_grpc::Fact;
 
 use crate::clients::TagResets;
@@ -25,6 +25,8 @@ type EntryId = (LogPosition, Timestamp);
 pub(crate) struct Replicas {
     /// The last status of each machine.
     views: BTreeMap<String, Status>,
+    /// For each data directory, the index of the first configuration that has named it.
+    named_at: BTreeMap<DirectoryId, u64>,
     /// The entry to which the next observed state belongs.
     current: Option<EntryId>,
     /// The first machine that has got to an entry, and its state there.
@@ -82,6 +84,10 @@ impl Digests {
     }
 }
 
+fn directories_of_members(status: &Status) -> impl Iterator<Item = DirectoryId> {
+    status.membership.nodes().filter_map(|id| status.membership.directory(id))
+}
+
 impl Replicas {
     pub(crate) fn observe(&mut self, machine: &str, fact: &dyn Any) -> Result<(), String> {
         if let Some(state) = fact.downcast_ref() {
@@ -97,10 +103,7 @@ impl Replicas {
             _ => {}
         }
         match fact.downcast_ref() {
-            Some(Fact::Polled { status, .. }) => match self.views.get_mut(machine) {
-                Some(view) => view.clone_from(status),
-                None => drop(self.views.insert(machine.to_owned(), status.clone())),
-            },
+            Some(Fact::Polled { status, .. }) => self.record_status(machine, status),
             Some(&Fact::Restored { position, timestamp }) => {
                 self.current = Some((position, timestamp));
             }
@@ -111,6 +114,17 @@ impl Replicas {
             _ => {}
         }
         Ok(())
+    }
+
+    fn record_status(&mut self, machine: &str, status: &Status) {
+        for directory in directories_of_members(status) {
+            let first = self.named_at.entry(directory).or_insert(u64::MAX);
+            *first = status.membership_index.0.min(*first);
+        }
+        match self.views.get_mut(machine) {
+            Some(view) => view.clone_from(status),
+            None => drop(self.views.insert(machine.to_owned(), status.clone())),
+        }
     }
 
     /// The moment that a fact shows, before it is [observed](Self::observe).
@@ -225,6 +239,12 @@ impl Replicas {
 
     pub(crate) fn commit_of(&self, machine: &str) -> Option<u64> {
         self.views.get(machine).map(|view| view.commit.0)
+    }
+
+    /// Whether all members that the machine knows have got their directories after this index.
+    pub(crate) fn are_all_members_newer_than(&self, machine: &str, index: u64) -> bool {
+        let Some(view) = self.views.get(machine) else { return false };
+        directories_of_members(view).all(|directory| self.named_at[&directory] > index)
     }
 
     pub(crate) fn term_of(&self, machine: &str) -> Option<Term> {
