@@ -166,7 +166,7 @@ impl LogReader {
 /// Decides whether a failed request to `endpoint` is a refusal, or may succeed another time.
 fn read_error(endpoint: &str, error: RequestError) -> ReadError {
     match error {
-        // This command itself has failed, so another node cannot help.
+        // The client regards this failure as final for the request.
         RequestError::Failed(failure) => ReadError::Refused(failure),
         RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(endpoint),
         RequestError::Refused(it)

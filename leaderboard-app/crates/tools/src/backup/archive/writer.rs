@@ -265,8 +265,9 @@ impl Writer {
         }
     }
 
-    /// Deals with times from a clock that was ahead. A base's time is moved back to the present.
-    /// The entries' timestamps are noted in `stamped_ahead`, so that a restore refuses those times.
+    /// Deals with times from a clock that was ahead. If a base's time is in the future, it is moved
+    /// back to the present, or to the last entry's time if that is later. The entries' timestamps
+    /// are noted in `stamped_ahead`, so that a restore refuses those times.
     ///
     /// A note can also be a false alarm: a node that resumes after a pause of over ten seconds
     /// briefly takes the others' clocks for slow. The archive then distrusts the times of the

@@ -185,8 +185,8 @@ impl Mistake {
     }
 
     /// Whether the mistake has an import whose file the operator could add again after the undo.
-    /// An import that has overwritten scores does not count: its file must not be added to the
-    /// scores, and can simply overwrite them again.
+    /// It is false if any part of the mistake has overwritten scores: such a file must not be added
+    /// to the scores, and can simply overwrite them again.
     pub(super) fn has_import(&self) -> bool {
         !self.imports.is_empty() && !self.has_overwrite
     }

@@ -372,7 +372,8 @@ impl<'a> Runs<'a> {
                 self.check_seals_of_other_board(&mut restored, live, &mut conflicts);
             }
             if !original_is_live {
-                // The rows that the restored board would rank, although the cluster hides them.
+                // The rows that the restored board would rank, although the cluster hides them or
+                // has banned their players.
                 conflicts.add_all(restored.shown_rows(cluster, live), NO_SINGLE_ENTRY);
             }
             let has_compared_rules = original_is_live && matches!(goal, Goal::Undo(_));
@@ -400,7 +401,8 @@ impl<'a> Runs<'a> {
     }
 
     /// The conflicts that the runs have found, and those between `restored` and `original`, the
-    /// board of the first run. If `live` is the same board, `restored` also takes over its seals.
+    /// board of the first run. If the board returns to its own cluster and name, `restored` also
+    /// takes over the seals of `live`, for the seasons that have the same ranks and scores.
     fn compare_with_original(
         &self,
         restored: &mut Settled<'_>,

@@ -7,7 +7,8 @@
 //!
 //! A *conflict* is an effect that nobody has asked for, and needs `--force`. The nodes check only
 //! for some kinds, the *harms*. So after the upload, the command looks for the conflicts that arose
-//! during it.
+//! during it. It cannot look with `--before`, `--at` or `--as`, or without the cluster's log. It
+//! then prints a warning, if the restore merges or the nodes were forced.
 //!
 //! The *site* is the cluster that gets the board, together with the backup that it comes from.
 

@@ -5,7 +5,7 @@
 //! second run *follows* the entry, or *skips* it as a mistake. An action has *counted* if it took
 //! effect in the first run. A *gap* is a part of the log that the backup lacks. A *seal* makes the
 //! ranks of a season final. A row is *shown* if the second run ranks it although the live board
-//! hides it. A *conflict* is such an unwanted effect of the restore.
+//! hides it. A *conflict* is any unwanted effect of the restore, such as a shown row.
 //!
 //! The goal is the last board of that name (`Goal::Last`), the board at a past moment (`Goal::At`),
 //! or the board without the entries that the operator has *named* (`Goal::Undo`).
