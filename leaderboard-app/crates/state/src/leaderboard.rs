@@ -328,8 +328,9 @@ impl Leaderboard {
         self.last_erasure
     }
 
-    /// The last entry with a refused or repeated request, since this node restored a snapshot. Such
-    /// an entry leaves the state as it is, but may put an erased person's name into the log.
+    /// The last entry whose request was repeated, or refused wholly or in part, since this node
+    /// restored a snapshot. Such an entry may put an erased person's name into the log, although
+    /// the state does not get it back.
     pub const fn last_without_effect(&self) -> LogIndex {
         self.last_without_effect
     }

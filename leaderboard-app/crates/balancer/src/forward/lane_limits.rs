@@ -179,8 +179,8 @@ impl LaneLimits {
     /// Returns whether a request for `count` permits may wait in `queue`.
     ///
     /// Waiting requests hold connections, and memory for their bodies. If either is scarce and the
-    /// queue does not drain, this evicts the oldest requests, which are the least likely to be
-    /// served. The new request is kept out only if connections are scarce and none was evicted.
+    /// queue does not drain, this evicts the oldest overdue requests, which are the least likely to
+    /// be served. The new request is kept out only if connections are scarce and none was evicted.
     fn make_room_to_wait(&self, queue: &Queue, count: usize, has_long_body: bool) -> bool {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;

@@ -15,7 +15,7 @@
 //! | 503 `not_applied`, as in an election  | no               | next node              | no      |
 //! | the leader sheds a write (overload)   | no               | give up                |         |
 //! | another refusal that allows a retry   | as it reports    | next node              | yes     |
-//! | an expired index (see "Late copies")  | no               | same node, later index | no      |
+//! | the balancer's own index has expired  | no               | same node, later index | no      |
 //! | any other answer                      | it has decided   | give it to the client  |         |
 //!
 //! A *charged* retry takes from the [retry budget](crate::forward::budget), which limits the load

@@ -11,8 +11,9 @@
 //! even at a stalled node: it has left so many stalled nodes that it may be the cause.
 //!
 //! A *mux* is the multiplexed connection that most requests to a node share. A *stranger* is a
-//! server at a node's address whose answer is not in the format of this service. The results `Broken`
-//! and `Abandoned` both mean that no answer came, but only `Broken` counts against the node.
+//! server at a node's address whose answer is not in the format of this service. The results
+//! `Broken` and `Abandoned` both mean that no answer of a node came, but only `Broken` counts
+//! against the node.
 
 use std::fmt::NumBuffer;
 use std::future::pending;

@@ -296,7 +296,7 @@ fn is_beyond_backlog(
     if outcomes.as_slice() != [Ok(Applied::BoardChanged)] {
         return false;
     }
-    // The backlog is executed on a state of version 6. That state would refuse a switch of how ties
+    // The backlog is executed by the rules of version 6. Those would refuse a switch of how ties
     // are ranked, and with it the whole change.
     if by.cluster.switches_ranking() && may_switch_ranking(action, name, staging) {
         return true;

@@ -126,7 +126,7 @@ fn reconcile(
     by: ApplyContext,
 ) -> bool {
     let Leaderboard { names, bans, hidden, .. } = cluster;
-    // No season has reopened, but `remove_banned` looks for banned players only if this is set.
+    // `remove_banned` looks for banned players only if this is set, as after a reopened season.
     board.has_reopened = true;
     board.remove_banned(names, bans, by);
     board.match_hidden_players(names, hidden, by, |player, it| {
