@@ -1,5 +1,5 @@
 //! The conditions of commands. A read gives the client a *tag* (an HTTP entity tag), and the client
-//! can make a change depend on it with `If-Match`. [`Leaderboard::check_condition`] checks the tag
+//! can make a change depend on it with `If-Match`. `Leaderboard::check_condition` checks the tag
 //! in the entry that makes the change, so that nothing can come in between.
 //!
 //! **A conditional change is refused if *staff* (a moderator or an administrator) has changed its
