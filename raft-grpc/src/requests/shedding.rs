@@ -18,6 +18,11 @@
 //! too, and yet serves all waiting proposals at once. Only a timeout or a lagging state machine
 //! starts shedding. Even then one batch may wait, unless the state machine lags.
 //!
+//! A timeout also starts *pacing*, which limits the proposals that one caller enters together. The
+//! callers of several nodes share the leader's capacity, and each node knows only its own queue. If
+//! all nodes filled their queues at one stroke, the proposals of all would time out. Pacing refuses
+//! nothing: the caller sends the rest after the answers.
+//!
 //! | situation | the caller sees |
 //! |---|---|
 //! | commands are slow, but end well within their timeout | late responses, and no shedding |
@@ -78,6 +83,9 @@ struct ProposalQueue {
     /// for [`BATCH_BYTES`]. So this works like a congestion window: each timeout halves it, and
     /// timely answers restore it.
     batch_bytes: u64,
+    /// The end of pacing: [`HYSTERESIS`] after the last timeout, or after the last slow answer
+    /// during pacing.
+    paces_until: Option<Instant>,
 }
 
 /// How far this node's state machine is.
@@ -136,7 +144,8 @@ pub(crate) struct Permit<'a> {
 
 impl LoadShedder {
     /// Admits proposals of these sizes, up to the first that is expected to miss its deadline. So
-    /// as many get in as if they had come one by one. Fails with `Busy` if none gets in.
+    /// as many get in as if they had come one by one, or fewer during pacing. Fails with `Busy` if
+    /// none gets in.
     pub(crate) fn admit(
         &self,
         leader: NodeId,
@@ -159,11 +168,15 @@ impl LoadShedder {
             queue.last = None;
         }
         let budget = deadline.saturating_duration_since(begun);
+        let is_pacing = queue.is_pacing(begun);
 
         let (mut commands, mut bytes) = (0, 0);
         for size in sizes {
             let is_too_long = queue.judge_length(budget);
             if is_too_long && !queue.is_one_batch_with(size, budget) {
+                break;
+            }
+            if is_pacing && commands > 0 && queue.would_stand(bytes + size, budget) {
                 break;
             }
             queue.waiting += size;
@@ -249,6 +262,10 @@ impl ProposalQueue {
         }
     }
 
+    fn is_pacing(&self, now: Instant) -> bool {
+        self.paces_until.is_some_and(|until| now <= until)
+    }
+
     fn is_congested(&self) -> bool {
         !self.congestion.longest().is_zero()
     }
@@ -257,6 +274,15 @@ impl ProposalQueue {
     /// from shedding, except while the state machine lags.
     fn is_one_batch_with(&self, bytes: u64, budget: Duration) -> bool {
         self.waiting + bytes <= self.batch_bytes && !is_standing(self.apply_lag.longest(), budget)
+    }
+
+    /// Whether `bytes` alone would cause a standing delay, at the last sample's rate.
+    fn would_stand(&self, bytes: u64, budget: Duration) -> bool {
+        let Some(sample) = self.last else { return false };
+        // The delay is `latency * bytes / sample.bytes`. Both sides of its comparison with a
+        // quarter of the budget are multiplied by `4 * sample.bytes`.
+        let scaled_delay = 4 * sample.latency.as_micros() * u128::from(bytes);
+        scaled_delay > budget.as_micros() * u128::from(sample.bytes)
     }
 
     /// Returns whether the queue is too long for this budget. An empty queue never is, so there are
@@ -350,6 +376,13 @@ impl Permit<'_> {
             // Each timeout halves the batch.
             queue.batch_bytes = queue.batch_bytes.unbounded_shr(timeouts);
         }
+        // Pacing prevents the timeouts that would renew it. It keeps the latency near a quarter of
+        // the budget, so half of that shows that it is still needed.
+        let now = self.begun + latency;
+        let is_pacing_needed = queue.is_pacing(now) && latency > self.budget / 8;
+        if shows_slowness || is_pacing_needed {
+            queue.paces_until = Some(now + HYSTERESIS);
+        }
         if !has_applied && !shows_slowness {
             return;
         }
@@ -359,7 +392,7 @@ impl Permit<'_> {
         // timeout of a large proposal is no evidence of a high rate.
         let one_proposal = (self.bytes / self.commands as u64).min(INHERITED_BYTES_MIN);
         let bytes = (queue.applied - self.applied_before).max(one_proposal);
-        let sample = LatencySample { latency, bytes, taken: self.begun + latency };
+        let sample = LatencySample { latency, bytes, taken: now };
         queue.last = Some(if is_current { sample } else { queue.inherited(sample) });
     }
 }
@@ -482,6 +515,32 @@ mod tests {
             drop(batch);
             assert_eq!(burst_at(&shedder, 3).len(), admitted);
         }
+    }
+
+    /// The permit for a caller with 100 proposals, at a node that takes 80 ms for one.
+    async fn admit_many(shedder: &LoadShedder) -> Permit<'_> {
+        let (leader, idle) =
+            (NodeId::new(1).unwrap(), ApplyProgress { applied: LogIndex(1), ..STUCK });
+        apply(shedder.admit(leader, [1000], Instant::now() + BUDGET, idle).unwrap()).await;
+        shedder.admit(leader, [1000; 100], Instant::now() + BUDGET, idle).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pacing_begins_with_timeout_and_lasts_while_answers_are_slow() {
+        let shedder = LoadShedder::default();
+        assert_eq!(admit_many(&shedder).await.commands(), 100);
+
+        time_out(admit(&shedder, 1).unwrap()).await;
+        for _ in 0..3 {
+            advance(HYSTERESIS / 2).await;
+            let permit = admit_many(&shedder).await;
+            assert_eq!(permit.commands(), 6);
+            advance(Duration::from_millis(5 * 80)).await;
+            apply(permit).await;
+        }
+
+        advance(HYSTERESIS).await;
+        assert_eq!(admit_many(&shedder).await.commands(), 100);
     }
 
     #[tokio::test(start_paused = true)]
