@@ -156,7 +156,9 @@ for (const [name, level] of Object.entries({
     site.script = `import { Leaderboard } from "/new.js";
       const level = Number(location.search.slice(1)), player = "${name}", score = 2 ** level;
       const open = (onChange) => new Leaderboard(location.origin).outbox("owner", { onChange });
-      const leave = () => (location.href = "/?" + (level + 1));
+      // Only once, though a score is reported repeatedly: Chromium may load the next page twice, which would add two scores.
+      let hasLeft = false;
+      const leave = () => hasLeft || ((hasLeft = true), (location.href = "/?" + (level + 1)));
       if (level < 6) { ${level} } else { open(); fetch("/readyz?end"); }`;
     const { onIndex } = site;
     site.onIndex = (outgoing, forward) => (outgoing.req.url.endsWith("?end") ? (site.onIndex = pass) : onIndex)(outgoing, forward);
