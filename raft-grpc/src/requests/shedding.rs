@@ -478,18 +478,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn proposals_under_one_permit_get_as_far_as_single_ones() {
+    async fn proposals_under_paced_permits_get_as_far_as_single_ones() {
         let shedder = LoadShedder::default();
         let leader = NodeId::new(1).unwrap();
-        let together =
-            || shedder.admit(leader, [1000; 100], Instant::now() + BUDGET, STUCK).unwrap();
-        let first = together();
+        let together = || shedder.admit(leader, [1000; 100], Instant::now() + BUDGET, STUCK).ok();
+        let first = together().unwrap();
         assert_eq!(first.commands(), 100);
         advance(BUDGET).await;
         first.finish(Tally { applied_bytes: 30_000, timeouts: 70 });
 
-        let singles = burst(&shedder, 1).len();
-        assert_eq!((singles, together().commands()), (21, 21), "two thirds of the measured rate");
+        assert_eq!(burst(&shedder, 1).len(), 21, "two thirds of the measured rate");
+        let permits: Vec<_> = std::iter::from_fn(together).collect();
+        assert_eq!(Vec::from_iter(permits.iter().map(Permit::commands)), [7, 7, 7]);
     }
 
     #[tokio::test(start_paused = true)]
