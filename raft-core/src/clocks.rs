@@ -218,6 +218,17 @@ mod tests {
     }
 
     #[test]
+    fn sample_of_later_window_counts_for_one_more_but_not_after_long_silence() {
+        let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
+        let mut offset = ClockOffset::new(-5000, at(0));
+        offset.add_sample(-2, at(2500));
+        offset.add_sample(-3000, at(4600));
+        assert_eq!(offset.estimate(), -2);
+        offset.add_sample(-4000, at(9000));
+        assert_eq!(offset.estimate(), -4000);
+    }
+
+    #[test]
     fn extreme_peer_clocks_do_not_overflow() {
         let id = |number| NodeId::new(number).unwrap();
         let (mut clocks, now, own) =

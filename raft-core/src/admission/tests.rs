@@ -356,3 +356,33 @@ fn snapshot_discards_uncommitted_cluster_id() {
     one.on_snapshot(GROUP, LogIndex(9), &members(&[1, 2, 3], &[4]));
     assert_eq!(one.cluster_id(GROUP), None);
 }
+
+#[test]
+fn peer_with_own_number_is_refused() {
+    let one = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]))]);
+    assert_eq!(one.admits(&one), Err(AdmissionError::NonMember));
+    let verdict = one.admission.admit_to_group(GROUP, &one.hello(), None, None);
+    assert_eq!(verdict, Err(AdmissionError::NonMember));
+}
+
+#[test]
+fn peer_of_other_cluster_is_admitted_only_by_group_with_entries() {
+    for (index, is_admitted) in [(0, false), (2, true)] {
+        let [one, two] = [(1, 10), (2, 77)].map(|(number, cluster)| {
+            let mut peer = Peer::new(number, &[(index, members(&[1, 2], &[]))]);
+            let named = members(&[1, 2], &[]).named(Some(directory(cluster)), []);
+            peer.admission.register(GroupId(5), vec![(LogIndex(2), named)], false);
+            peer
+        });
+        assert_eq!(one.admission.admit_to_any_group(&two.hello(), None).is_ok(), is_admitted);
+    }
+}
+
+#[test]
+fn committed_cluster_id_missing_from_snapshot_still_admits_members() {
+    let mut away = Peer::new(2, &[(2, with_directories(&[1, 2], &[], &[]))]);
+    let without_id = members(&[1, 2], &[]).named(None, [(id(2), directory(20))]);
+    away.admission.on_snapshot(GROUP, LogIndex(5), &without_id);
+    let newcomer = Peer::new(4, &[(9, with_directories(&[3, 4], &[], &[]))]);
+    assert_eq!(away.admits(&newcomer), Ok(()));
+}

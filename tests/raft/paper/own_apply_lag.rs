@@ -135,3 +135,23 @@ fn learner_is_promoted_only_when_loaded() {
     stand.advance(HEARTBEAT);
     assert_eq!(stand.members(), "{n1 n2}");
 }
+
+#[test]
+fn loading_leader_with_silent_favorite_hands_over_to_peer_that_answers() {
+    let mut stand = loading_leader();
+    stand.node.note_preference(n(3), 9);
+    stand.lead_for(2 * ELECTION_TIMEOUT, &[2]);
+    report_applied(&mut stand, 3, 6);
+    report_applied(&mut stand, 2, 6);
+    assert_eq!(stand.node.status().transferring_to, Some(n(2)));
+}
+
+#[test]
+fn loading_pre_candidate_with_new_link_keeps_its_timer() {
+    let mut stand = follower_that_gave_way();
+    stand.fire_timer();
+    assert_eq!(stand.role_and_term().0, RoleKind::PreCandidate);
+    let wait = stand.millis_until_timer();
+    stand.step(Input::PeerConnected(n(3)));
+    assert_eq!(stand.millis_until_timer(), wait);
+}

@@ -98,3 +98,12 @@ fn candidate_that_turns_out_to_join_cannot_win() {
     stand.receive_vote(2, true);
     assert_eq!(stand.role_and_term().0, RoleKind::Follower);
 }
+
+#[test]
+fn only_voter_whose_last_configuration_has_no_cluster_id_keeps_committed_one() {
+    let cluster = DirectoryId::new(77);
+    let named = config_entry(1, 1, voters(&[1]).named(cluster, []));
+    let entries = vec![named, config_entry(2, 1, voters(&[1]))];
+    let disk = Restored { entries, ..TestNode::with_log(&[1], 1, &[]).disk };
+    assert_eq!(start(disk, false).node.cluster_id(), cluster);
+}

@@ -89,3 +89,12 @@ fn own_version_rises_at_start_despite_clock_that_is_behind() {
     let book = Contacts::new(n(1), contact("own", 0), [].into(), remembered, Some(5));
     assert_eq!(book.all()[&n(1)].version, 10);
 }
+
+#[test]
+fn answer_at_known_address_or_to_outdated_call_changes_nothing() {
+    for (before, there) in [("old", "old"), ("older", "new")] {
+        let mut book = book();
+        assert!(!book.update_address(n(2), before, there));
+        assert_eq!(addresses(&book, 2), ["old", "old"]);
+    }
+}

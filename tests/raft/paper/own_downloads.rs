@@ -1,6 +1,8 @@
 //! Downloads of a snapshot whose storage is slow or fails, or that the log overtakes.
 
-use raft_core::{Incoming, Input, Instant, LogIndex, Message, Output, Restored, Snapshot, Write};
+use raft_core::{
+    Ignored, Incoming, Input, Instant, LogIndex, Message, Output, Restored, Snapshot, Write,
+};
 use raft_tests::builders::{
     append, at, config_entry, entries, heartbeat, joint_membership, snapshot, voters,
 };
@@ -42,6 +44,13 @@ fn storage_gets_no_empty_chunk_and_none_beyond_window() {
         assert!(receive_chunk(&mut stand, 0, "0123"));
         assert_eq!(receive_chunk(&mut stand, 4, "4"), window > 4);
     }
+}
+
+#[test]
+fn empty_chunk_is_reported_as_malformed() {
+    let mut stand = downloading(0);
+    receive_chunk(&mut stand, 0, "");
+    assert!(stand.has_ignored_input(Ignored::Malformed));
 }
 
 #[test]
@@ -152,6 +161,12 @@ fn install_resets_backoff_after_storage_failures() {
 fn detached_write_has_snapshot_and_ends_there() {
     let write = Write::detached_snapshot(None, offer(9), Vec::new());
     assert_eq!((write.snapshot(), write.mark().index), (Some(&offer(9)), LogIndex(9)));
+}
+
+#[test]
+fn detached_write_with_entries_after_snapshot_ends_at_last_entry() {
+    let write = Write::detached_snapshot(None, offer(9), entries(10, &[3]));
+    assert_eq!(write.mark().index, LogIndex(10));
 }
 
 #[test]

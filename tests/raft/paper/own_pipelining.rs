@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::{
-    Config, DiskEpoch, Envelope, GroupId, HardState, Incoming, Input, Instant, Message, Node,
-    Origin, Output, Restored, Snapshot, Term,
+    ChunkOrder, Config, DiskEpoch, Envelope, GroupId, HardState, Incoming, Input, Instant, Message,
+    Node, Origin, Output, Restored, Snapshot, SnapshotId, Term,
 };
 use raft_tests::builders::{Job, at, n, snapshot, voters, window_of};
+use raft_tests::test_node::TestNode;
 
 const CHUNK: u64 = 64 << 10;
 const WINDOW: u64 = 8 * CHUNK;
@@ -253,4 +254,32 @@ fn lost_doubled_and_reordered_chunks_reach_storage_once_and_in_order() {
             Setup { faults_percent: [1, 10][seed as usize % 2], store_time: 5, ..LONG_LINK };
         assert_eq!(Transfer::run(setup, seed).downloads, 1);
     });
+}
+
+/// Node 2 requests a chunk. Returns the orders for the storage, which the test must answer.
+fn request(stand: &mut TestNode, snapshot: SnapshotId, offset: u64) -> Vec<ChunkOrder> {
+    let envelope = stand.envelope(2, 1, Message::SnapshotRequest { snapshot, offset });
+    stand.node.receive(stand.now, window_of(stand.config.snapshot_window_bytes), envelope);
+    let mut output = Output::default();
+    stand.node.poll(&mut output);
+    output.chunks
+}
+
+#[test]
+fn request_while_storage_reads_for_peer_is_served_next() {
+    for (window, is_replaced) in [(0, false), (WINDOW, false), (WINDOW, true)] {
+        let mut config = Config::new(n(1), 1);
+        config.snapshot_chunk_bytes_max = CHUNK;
+        config.snapshot_window_bytes = window;
+        let mut stand = TestNode::leader_with_config(config, voters(&[1, 2]));
+        let first = stand.take_snapshot(1, b"0123456789").id();
+        let order = request(&mut stand, first, 0)[0];
+
+        let (id, offset) =
+            if is_replaced { (stand.take_snapshot(1, b"other bytes").id(), 0) } else { (first, 4) };
+        assert!(request(&mut stand, id, offset).is_empty());
+        stand.step(Input::ChunkRead { order, bytes: Some(Bytes::from_static(b"0123")) });
+        let next = stand.chunks.first().map(|it| (it.snapshot, it.offset));
+        assert_eq!(next, Some((id, offset)), "window {window}");
+    }
 }

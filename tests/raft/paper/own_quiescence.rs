@@ -139,3 +139,24 @@ fn resume_restarts_timers_unless_peers_were_down() {
         }
     }
 }
+
+#[test]
+fn leader_with_lagging_peer_that_is_down_is_idle_once_peer_is_inactive() {
+    let mut stand = leader();
+    commit_with(&mut stand, &[2]);
+    assert!(!is_idle(&stand, &[3]));
+    stand.lead_for(2 * ELECTION_TIMEOUT, &[2]);
+    assert!(is_idle(&stand, &[3]));
+}
+
+#[test]
+fn leader_with_removed_peer_is_idle_only_once_it_has_dropped_peer() {
+    let members = with_learners(&[1, 2, 3], &[4]);
+    let mut stand = TestNode::leader_with_config(Config::new(n(1), 1), members);
+    stand.lead_for(2 * ELECTION_TIMEOUT, &[2, 3]);
+    stand.change_members(&voters(&[1, 2, 3])).unwrap();
+    stand.lead_for(HEARTBEAT, &[2, 3]);
+    assert!(!is_idle(&stand, &[4]));
+    stand.lead_for(2 * ELECTION_TIMEOUT, &[2, 3]);
+    assert!(is_idle(&stand, &[4]));
+}

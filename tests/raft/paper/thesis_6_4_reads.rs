@@ -283,6 +283,16 @@ fn read_index_request_is_retried_and_rejected_by_non_leader() {
     assert_eq!(alone.read(Linearizable), Err(ReadRefused::NoLeader));
 }
 
+#[test]
+fn read_index_request_is_not_repeated_at_early_timer() {
+    let mut stand = follower();
+    stand.read(Linearizable).unwrap();
+    stand.clear_output();
+    stand.pause(HEARTBEAT - 1);
+    stand.step(Input::Timer);
+    assert_eq!(stand.take_sent(), [""; 0]);
+}
+
 /// §6.4.1: a read uses a lease only if both the configuration and the read allow it. Otherwise it
 /// needs a majority.
 #[test]

@@ -69,3 +69,9 @@ fn former_member_has_number_of_newcomer_and_log_from_before_addition() {
     assert!(!is_former(3, (6, added)));
     assert!(!is_former(3, (6, with_directories(&[1, 2], &[3], &[]))));
 }
+
+#[test]
+fn hello_of_newly_named_node_has_index_of_entry_that_names_it() {
+    let log = [(2, members(&[1, 2], &[])), (5, with_directories(&[1, 2], &[], &[]))];
+    assert_eq!(Peer::new(1, &log).hello().groups[0].index, LogIndex(5));
+}

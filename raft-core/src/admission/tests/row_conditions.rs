@@ -73,6 +73,25 @@ fn unknown_peer_of_unnamed_cluster_needs_log_that_lists_both_nodes() {
     }
 }
 
+/// Row 6.
+#[test]
+fn log_of_unknown_voter_is_newer_from_index_of_committed_configuration() {
+    let one = Peer::new(1, &[(9, with_directories(&[1, 2], &[], &[]))]);
+    for (index, verdict) in [(8, Err(AdmissionError::NonMember)), (9, Ok(()))] {
+        let four = Peer::new(4, &[(index, with_directories(&[1, 2, 4], &[], &[]))]);
+        assert_eq!(one.admits(&four), verdict);
+    }
+}
+
+/// Rows 6 and 10.
+#[test]
+fn voter_whose_newer_log_names_another_directory_for_it_is_refused() {
+    let named = with_directories(&[1, 2], &[], &[]);
+    let one = Peer::new(1, &[(2, named.clone())]);
+    let copy = Peer::new(2, &[(9, named)]).with_directory_id(99);
+    assert_eq!(one.admits(&copy), Err(AdmissionError::OtherDirectory));
+}
+
 /// Row 10.
 #[test]
 fn empty_log_binds_peer_to_its_directory_from_first_election() {
