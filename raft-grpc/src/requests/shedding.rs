@@ -488,8 +488,9 @@ mod tests {
         first.finish(Tally { applied_bytes: 30_000, timeouts: 70 });
 
         assert_eq!(burst(&shedder, 1).len(), 21, "two thirds of the measured rate");
+        let _single = admit(&shedder, 1).unwrap();
         let permits: Vec<_> = std::iter::from_fn(together).collect();
-        assert_eq!(Vec::from_iter(permits.iter().map(Permit::commands)), [7, 7, 7]);
+        assert_eq!(Vec::from_iter(permits.iter().map(Permit::commands)), [7, 7, 6]);
     }
 
     #[tokio::test(start_paused = true)]
